@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Storage;
@@ -23,6 +24,16 @@ internal interface IOpenStore : IRecordStore, IDisposable
 
     /// <summary>Sets the table in which the store records the sizes of the large values that it writes or reads.</summary>
     LargeValueSizes LargeValues { set; }
+
+    /// <summary>Gets the totals over the pages of trees.</summary>
+    PageTotals Pages { get; }
+
+    /// <summary>
+    /// Enumerates the keys that have more stored pages than their trees, in key order and with the difference. The result may
+    /// ignore writes that are not synced. The store must not change during the enumeration.
+    /// </summary>
+    /// <param name="start">The inclusive lower bound of the keys.</param>
+    IEnumerable<(Key Key, long Pages)> GetGarbage(byte[] start);
 
     /// <summary>Makes all previous writes durable.</summary>
     /// <returns>

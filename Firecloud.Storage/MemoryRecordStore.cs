@@ -25,6 +25,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
     private readonly SortedKeySet?[] _tombstones; // The keys of the tombstones of each shard.
+    private readonly Dictionary<Key, long> _pageBalances = [];
+    private readonly SortedKeySet _keysWithGarbage = new();
     private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
 
     /// <summary>Creates an empty store.</summary>
@@ -74,6 +76,9 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public KeyTotals Totals { get; private set; }
+
+    /// <inheritdoc/>
+    public PageTotals Pages { get; private set; }
 
     /// <inheritdoc/>
     public TombstoneCounts Tombstones { get; }
@@ -173,6 +178,10 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
+    public IEnumerable<(Key Key, long Pages)> GetGarbage(byte[] start) =>
+        _keysWithGarbage.Enumerate(new(start, null), isReverse: false).Select(key => (key, _pageBalances[key]));
+
+    /// <inheritdoc/>
     public bool IsSynced(int shard, Key key) => true;
 
     public bool IsPromiseSynced(int shard) => true;
@@ -231,7 +240,22 @@ internal sealed class MemoryRecordStore : IOpenStore
             _expiring.Remove((before.Expires, key));
         if (metadata.Expires != 0)
             _expiring.Add((metadata.Expires, key));
+        if (PageChange.From(key, before, metadata) is { } change)
+            CountPages(change);
         CompactOneSegment();
+    }
+
+    private void CountPages(in PageChange change)
+    {
+        _pageBalances.Remove(change.Key, out var before);
+        var after = before + change.Balance;
+        Pages = Pages.Apply(change, before);
+        if (after != 0)
+            _pageBalances[change.Key] = after;
+        if (after > 0 && before <= 0)
+            _keysWithGarbage.Add(change.Key.Span);
+        else if (after <= 0 && before > 0)
+            _keysWithGarbage.Remove(change.Key.Span);
     }
 
     // The blocks of the sorted index are about half full.

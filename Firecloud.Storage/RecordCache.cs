@@ -104,6 +104,7 @@ internal sealed class RecordCache(int bytes)
         _writer.WriteVarint((ulong)metadata.ValueBytes);
         _writer.WriteByte(metadata.IsUnaccepted ? (byte)1 : (byte)0);
         _writer.WriteVersion(metadata.Modified);
+        _writer.WriteSigned(metadata.TreePages);
         _writer.WriteByte(metadata.HasValue ? (byte)1 : (byte)0);
         _writer.WriteByte(metadata.HasExpiry ? (byte)1 : (byte)0);
         _writer.WriteByte(metadata.IsLocked ? (byte)1 : (byte)0);
@@ -118,6 +119,7 @@ internal sealed class RecordCache(int bytes)
             ValueBytes = reader.ReadInt32(),
             IsUnaccepted = reader.ReadByte() != 0,
             Modified = reader.ReadVersion(),
+            TreePages = reader.ReadSigned(),
             HasValue = reader.ReadByte() != 0,
             HasExpiry = reader.ReadByte() != 0,
             IsLocked = reader.ReadByte() != 0,

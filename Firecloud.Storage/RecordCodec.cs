@@ -100,6 +100,7 @@ internal static class RecordCodec
         {
             IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
             Modified = modified,
+            TreePages = TreeRoot.GetPageCount(kind, value),
             HasValue = !isAbsent,
             HasExpiry = !isAbsent && expiresAt != 0,
             IsLocked = transactionLock is not null,

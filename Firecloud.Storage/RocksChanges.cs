@@ -46,6 +46,12 @@ internal sealed class RocksChanges
     /// <summary>Gets or sets the totals after these changes, or null if no record has changed.</summary>
     public KeyTotals? Totals { get; set; }
 
+    /// <summary>Gets or sets the totals after these changes, or null if no page or page balance has changed.</summary>
+    public PageTotals? Pages { get; set; }
+
+    /// <summary>Gets the page balances of keys before and after these changes.</summary>
+    public Dictionary<Key, (long Before, long After)> PageBalances { get; private init; } = [];
+
     public CrashVector? CrashVector { get; set; }
 
     public ConfigurationRecord? Configuration { get; set; }
@@ -92,7 +98,13 @@ internal sealed class RocksChanges
             return new RocksChanges();
         Records.Clear();
         Leaves.Clear();
-        return new RocksChanges { Records = Records, Leaves = Leaves };
+        PageBalances.Clear();
+        return new RocksChanges
+        {
+            Records = Records,
+            Leaves = Leaves,
+            PageBalances = PageBalances,
+        };
     }
 
     public bool IsEmpty =>
@@ -135,6 +147,15 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.Configuration), RocksLayout.Configuration(Configuration));
         if (Totals is { } totals)
             batch.Put(RocksLayout.KeyOf(RocksTable.Totals), RocksLayout.Totals(totals));
+        if (Pages is { } pages)
+            batch.Put(RocksLayout.KeyOf(RocksTable.PageTotals), RocksLayout.Signed(pages.Records, pages.Garbage));
+        foreach (var (key, (before, after)) in PageBalances)
+        {
+            if (before != 0 && Math.Sign(before) != Math.Sign(after))
+                batch.Delete(RocksLayout.BalanceKey(key.Span, before));
+            if (after != 0 && after != before)
+                batch.Put(RocksLayout.BalanceKey(key.Span, after), RocksLayout.Signed(after));
+        }
         foreach (var (shard, ballot) in Promised)
             batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
         foreach (var (shard, version) in PurgeWatermarks)

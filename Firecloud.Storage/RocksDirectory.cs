@@ -308,8 +308,9 @@ internal sealed class RocksDirectory : IDisposable
         var table = (RocksTable)key[0];
         if (table == RocksTable.Expiry)
             return $"{table} {Convert.ToHexString(key)} in {_directory}";
-        var shard = table != RocksTable.Record && key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
-        var name = key[Math.Min(key.Length, table == RocksTable.Record ? 1 : RocksLayout.PrefixLength)..];
+        var hasShard = table is not (RocksTable.Record or RocksTable.Garbage or RocksTable.MissingPages);
+        var shard = hasShard && key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
+        var name = key[Math.Min(key.Length, hasShard ? RocksLayout.PrefixLength : 1)..];
         return name.IsEmpty
             ? $"{table}{shard} in {_directory}"
             : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_directory}";

@@ -2,7 +2,7 @@
 //
 // A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
 // byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
-// inverted). In the Record table, the user key directly follows the table.
+// inverted). In the Record, Garbage and MissingPages tables, the user key directly follows the table.
 //
 // A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
 // docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails
@@ -25,6 +25,9 @@ internal enum RocksTable : byte
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
     Totals = (byte)'U', // Holds the totals over the keys of users.
+    PageTotals = (byte)'V', // Holds the totals over the pages of trees.
+    Garbage = (byte)'G', // Maps a key to its page balance if that is positive.
+    MissingPages = (byte)'M', // Maps a key to its page balance if that is negative.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and a sequence number of the journal.
@@ -42,7 +45,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 10;
+    public const ulong Format = 11;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -81,6 +84,10 @@ internal static class RocksLayout
     }
 
     public static byte[] RecordKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Record, .. key];
+
+    /// <summary>Builds the key of the row that holds a page balance of the given sign.</summary>
+    public static byte[] BalanceKey(ReadOnlySpan<byte> key, long sign) =>
+        [(byte)(sign > 0 ? RocksTable.Garbage : RocksTable.MissingPages), .. key];
 
     /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
     public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)
@@ -224,6 +231,14 @@ internal static class RocksLayout
     {
         var writer = new ByteWriter(0, 0, 40);
         totals.Write(writer);
+        return writer;
+    }
+
+    public static ByteWriter Signed(params ReadOnlySpan<long> numbers)
+    {
+        var writer = new ByteWriter(0, 0, 24);
+        foreach (var number in numbers)
+            writer.WriteSigned(number);
         return writer;
     }
 

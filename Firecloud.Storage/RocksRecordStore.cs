@@ -120,6 +120,9 @@ internal sealed class RocksRecordStore : IOpenStore
     public KeyTotals Totals => EnsureUsable(_totals);
 
     /// <inheritdoc/>
+    public PageTotals Pages { get; private set; }
+
+    /// <inheritdoc/>
     public TombstoneCounts Tombstones { get; }
 
     /// <inheritdoc/>
@@ -269,6 +272,12 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
+    public IEnumerable<(Key Key, long Pages)> GetGarbage(byte[] start) =>
+        EnsureUsable(_directory)
+            .Scan(RocksLayout.KeyOf(RocksTable.Garbage), RocksLayout.BalanceKey(start, sign: 1))
+            .Select(row => (new Key(row.Key[1..]), _directory.Parse(row.Key, row.Value, _members, _shards, ReadSigned)));
+
+    /// <inheritdoc/>
     public IReadOnlyList<(long At, Key Key)> GetDueKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
         _expiry.GetDueKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount, after);
 
@@ -388,6 +397,10 @@ internal sealed class RocksRecordStore : IOpenStore
 
     private static RecordVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
 
+    private static long ReadSigned(ref ByteReader reader) => reader.ReadSigned();
+
+    private static PageTotals ReadPageTotals(ref ByteReader reader) => new(reader.ReadSigned(), reader.ReadSigned());
+
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
     private IEnumerable<(byte[] Row, Key Key, RecordVersion Version)> ScanTombstones(byte[] prefix, byte[]? from = null)
@@ -431,7 +444,22 @@ internal sealed class RocksRecordStore : IOpenStore
         if (before.ValueBytes >= RocksTuning.MinBlobBytes)
             _pending.BlobGarbageBytes += before.ValueBytes;
         Tombstones.OnReplaced(shard, before, metadata);
+        if (PageChange.From(key, before, metadata) is { } change)
+            CountPages(change);
         return metadata;
+    }
+
+    private void CountPages(PageChange change)
+    {
+        if (!_pending.PageBalances.TryGetValue(change.Key, out var balance))
+        {
+            var stored = _syncing.PageBalances.TryGetValue(change.Key, out var recent) ? recent.After : Read(1) + Read(-1);
+            balance = (stored, stored);
+        }
+        _pending.Pages = Pages = Pages.Apply(change, balance.After);
+        _pending.PageBalances[change.Key] = (balance.Before, balance.After + change.Balance);
+
+        long Read(int sign) => _directory.Read(RocksLayout.BalanceKey(change.Key.Span, sign), _members, _shards, ReadSigned);
     }
 
     private void Write(RocksChanges changes)
@@ -471,6 +499,7 @@ internal sealed class RocksRecordStore : IOpenStore
         foreach (var (row, _, version) in ScanTombstones(RocksLayout.KeyOf(RocksTable.Tombstone)))
             Tombstones.Add(RocksLayout.ShardOf(row, _shards), version, 1);
         _totals = _directory.Read(RocksLayout.KeyOf(RocksTable.Totals), _members, _shards, KeyTotals.Read);
+        Pages = _directory.Read(RocksLayout.KeyOf(RocksTable.PageTotals), _members, _shards, ReadPageTotals);
         _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
         return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector)
             ?? new CrashVector(_members);

@@ -18,6 +18,10 @@ tests:
       - { series: 'firecloud_records_to_erase{instance="small"}', values: 100000x60 }
       - { series: 'firecloud_records_to_erase{instance="shrinking"}', values: 0x20 1000000-10000x40 }
       - { series: 'firecloud_records_to_erase{instance="stuck"}', values: 0x20 100001x40 }
+      - { series: 'firecloud_pages_garbage{instance="small"}', values: 1000000x60 }
+      - { series: 'firecloud_pages_garbage{instance="stuck"}', values: 0x20 1000001x40 }
+      - { series: 'firecloud_pages_postponed_seconds{instance="small"}', values: 3600x60 }
+      - { series: 'firecloud_pages_postponed_seconds{instance="stuck"}', values: 0x20 3601x40 }
       - { series: 'firecloud_writes_throttled_total{instance="burst"}', values: 0x20 0+100x5 500x35 }
       - { series: 'firecloud_writes_throttled_total{instance="stuck"}', values: 0+100x60 }
     promql_expr_test:
@@ -29,4 +33,6 @@ tests:
           - { labels: '{alertname="FirecloudPurgingBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudSlotCleanupBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudErasingBehind", instance="stuck"}', value: 1 }
+          - { labels: '{alertname="FirecloudGarbageCollectionBehind", instance="stuck"}', value: 1 }
+          - { labels: '{alertname="FirecloudGarbageCollectionPostponed", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudWritesThrottled", instance="stuck"}', value: 1 }

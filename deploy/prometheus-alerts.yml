@@ -155,13 +155,31 @@ groups:
         annotations:
           summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} records to erase."
           description: "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
+      - alert: FirecloudGarbageCollectionBehind
+        expr: >
+          firecloud_pages_garbage > 1000000
+          and firecloud_pages_garbage >= 0.99 * firecloud_pages_garbage offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} garbage pages."
+          description: "Let running backups finish and check for a slow member. Then change large collections less often."
+      - alert: FirecloudGarbageCollectionPostponed
+        expr: >
+          firecloud_pages_postponed_seconds > 3600
+          and firecloud_pages_postponed_seconds >= 0.99 * firecloud_pages_postponed_seconds offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} seconds of postponed work."
+          description: "Leave a pause between backups, finish restores and shard moves, and delete corrupt collections."
       - alert: FirecloudWritesThrottled
         expr: rate(firecloud_writes_throttled_total[5m]) > 0
         for: 20m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} delays writes so that expiration and purging can keep up."
-          description: "Check for a slow member. Then expire or delete fewer keys, or add a cell."
+          summary: "{{ $labels.instance }} delays writes so that its background work can keep up."
+          description: "Check for a slow member. Then expire, delete or rewrite less data, or add a cell."
       - alert: FirecloudReloadFailed
         expr: firecloud_reload_failed == 1
         for: 1m

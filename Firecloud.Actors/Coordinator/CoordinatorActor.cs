@@ -394,6 +394,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _otherCells.Links.OnTick(now);
         _audit?.OnTick(now);
         ReleaseStartupRequests();
+        var pages = _coordinator.Proposer.Context.Pages;
+        pages.OnTick(_node.Counters.IsPageCollectorBehind, now);
+        (_node.Counters.PagesWritten, _node.Counters.PagesDeleted) = (pages.Written, pages.Deleted);
         _node.Counters.ThrottledWrites = _coordinator.Proposer.Context.ThrottledWrites;
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)

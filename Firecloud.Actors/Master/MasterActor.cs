@@ -218,10 +218,12 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     {
         var (nowMs, counters) = (_node.Time.MonotonicMs(), _node.Counters);
         var (kind, records) =
-            _membershipView?.State == NodeState.Recovering ? ("recovery", counters.RecordsRecovered) : ("repair", counters.Keys);
+            _membershipView?.State == NodeState.Recovering
+                ? ("recovery", counters.RecordsRecovered)
+                : ("repair", counters.Records);
         _replicaStream.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
         var change = _changes.IsInProgress ? "re-replication" : "move";
-        _changeStream.Update(nowMs, change, _changes.CopyProgress ?? double.NaN, counters.Keys);
+        _changeStream.Update(nowMs, change, _changes.CopyProgress ?? double.NaN, counters.Records);
     }
 
     private NodeStatus BuildStatus(TransportStatistics? transport)
@@ -331,6 +333,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ["tombstones"] = counters.Tombstones,
             ["staleCommitSlots"] = counters.StaleCommitSlots,
             ["recordsToErase"] = counters.RecordsToErase,
+            ["garbagePages"] = counters.GarbagePages,
+            ["garbagePostponedSeconds"] = counters.GarbagePostponedMs / 1000,
+            ["pagesWritten"] = counters.PagesWritten,
+            ["pagesDeleted"] = counters.PagesDeleted,
             ["throttledWrites"] = counters.ThrottledWrites,
             ["cleanupFallbacks"] = counters.CleanupFallbacks,
             ["cleanupsScheduled"] = counters.CleanupsScheduled,

@@ -35,6 +35,7 @@ internal sealed class NodeActor : UntypedActor
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _watch = ActorRefs.Nobody;
     private IActorRef _slotCleaner = ActorRefs.Nobody;
+    private IActorRef _pageCollector = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
     private bool _isLeaving;
     private IActorRef _membership = ActorRefs.Nobody;
@@ -111,6 +112,10 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)),
             ActorNames.SlotCleaner
         );
+        _pageCollector = Context.ActorOf(
+            Props.Create(() => new PageCollectorActor(_node, replica, coordinator)),
+            ActorNames.PageCollector
+        );
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"
@@ -175,6 +180,7 @@ internal sealed class NodeActor : UntypedActor
                 _master.Forward(message);
                 _watch.Forward(message);
                 _slotCleaner.Forward(message);
+                _pageCollector.Forward(message);
                 _node.Peers[_node.Self].Ranges.Forward(message);
                 _node.Peers[_node.Self].PubSub.Forward(message);
                 _events.Forward(message);
@@ -226,7 +232,17 @@ internal sealed class NodeActor : UntypedActor
             UpdateTransportMembers();
         ReserveCellAddresses();
         var local = _node.Peers[_node.Self];
-        IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _watch, _events];
+        IActorRef[] actors =
+        [
+            local.Coordinator,
+            local.Ranges,
+            local.PubSub,
+            _membership,
+            _master,
+            _watch,
+            _events,
+            _pageCollector,
+        ];
         foreach (var actor in actors)
             actor.Tell(installed, Self);
     }

@@ -111,7 +111,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     protected override void OnReceive(object message)
     {
         if (_hasFailed && message is not AdminRequest)
+        {
+            (message as StoreQuery)?.Completed(null);
             return;
+        }
         try
         {
             Handle(message);
@@ -161,6 +164,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case SyncCompleted synced:
                 OnSynced(synced);
                 break;
+            case StoreQuery query:
+                query.Run(_store, _replica.Pacer);
+                return;
             case ScrubFailed scrubFailure:
                 OnScrubFailed(scrubFailure);
                 return;
@@ -285,6 +291,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (now - _lastDiskCheckMs >= DiskCheckIntervalMs)
             CheckDiskSpace();
         _replica.OnTick(now, _node.Time.UnixMs());
+        _node.Counters.GarbagePages = _store.Pages.Garbage;
         _node.Counters.Tombstones = _store.Tombstones.Total;
         _node.Counters.ExpirationLagMs = RefreshScanner.GetLagMs(_store, _node.Time.UnixMs());
         if (_replica.CanVote)
@@ -364,7 +371,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var messages = new List<(IActorRef Recipient, object Message)>(waiting.Count);
         foreach (var outgoing in waiting)
             messages.Add(ResolveRecipient(outgoing));
-        _node.Counters.Keys = _store.Count;
+        (_node.Counters.Records, _node.Counters.Keys) = (_store.Count, _store.Count - _store.Pages.Records);
         (_node.Counters.UserKeys, _node.Counters.ExpiringUserKeys, _, _) = _store.Totals;
         var sync = _store.SyncAsync();
         if (sync.IsCompletedSuccessfully)

@@ -51,7 +51,10 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of requests that were submitted to the local gateway, including internal requests.</summary>
     public long RequestsSubmitted { get; internal set; }
 
-    /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
+    /// <summary>Gets the number of records in the local replica, including tombstones.</summary>
+    public long Records { get; internal set; }
+
+    /// <summary>Gets the number of <see cref="Records"/> other than the pages of trees.</summary>
     public long Keys { get; internal set; }
 
     /// <summary>Gets the number of keys of users that have a value in the local replica.</summary>
@@ -77,6 +80,21 @@ internal sealed class NodeCounters
 
     /// <summary>Gets the number of idle commit slots that the slot cleaner has found but not yet deleted.</summary>
     public long StaleCommitSlots { get; internal set; }
+
+    /// <summary>Gets the number of pages in the local replica that no root refers to.</summary>
+    public long GarbagePages { get; internal set; }
+
+    /// <summary>Gets the time for which this node has had to postpone the garbage collection of some key.</summary>
+    public long GarbagePostponedMs { get; internal set; }
+
+    /// <summary>Gets a value indicating whether the writers of pages must slow down.</summary>
+    public bool IsPageCollectorBehind { get; internal set; }
+
+    /// <summary>Gets the number of pages that the local coordinator has written.</summary>
+    public long PagesWritten { get; internal set; }
+
+    /// <summary>Gets the number of pages that the local coordinator has deleted.</summary>
+    public long PagesDeleted { get; internal set; }
 
     /// <summary>Gets the number of writes that were delayed because background work had fallen behind.</summary>
     public long ThrottledWrites { get; internal set; }

@@ -68,6 +68,24 @@ internal sealed record Backlog(
             "The number of records of moved shards that this node still has to erase.",
             "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
         ),
+        new(
+            "garbagePages",
+            "garbage pages",
+            "firecloud.pages.garbage",
+            "{page}",
+            1_000_000,
+            "The number of pages on this node that no list or large collection refers to.",
+            "Let running backups finish and check for a slow member. Then change large collections less often."
+        ),
+        new(
+            "garbagePostponedSeconds",
+            "seconds of postponed garbage collection",
+            "firecloud.pages.postponed",
+            "s",
+            3600,
+            "The time for which this node has been unable to delete some of the garbage pages, in seconds.",
+            "Leave a pause between backups, finish restores and shard moves, and delete corrupt collections."
+        ),
     ];
 
     /// <summary>Returns the amount on a node, or 0 if the user may not see it.</summary>

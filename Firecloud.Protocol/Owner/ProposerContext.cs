@@ -36,6 +36,7 @@ internal sealed class ProposerContext
         // The cleanup is behind if one pass lasts as long as the interval between two passes.
         var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
+        Pages = previous?.Pages ?? new PageThrottle();
         (LockWaits, TransactionCounters) = (
             new LockWaitTable(limits),
             previous?.TransactionCounters ?? new TransactionCounters()
@@ -84,6 +85,8 @@ internal sealed class ProposerContext
     /// <summary>Gets the throttle for the creation of commit slots, which precedes the locks of a transaction.</summary>
     public WriteThrottle SlotThrottle { get; }
 
+    public PageThrottle Pages { get; }
+
     public BulkWritePacer BulkWrites { get; } = new();
 
     /// <summary>Gets or sets the sum of <see cref="WriteThrottle.CountItems"/> over the values that have expired.</summary>
@@ -114,7 +117,15 @@ internal sealed class ProposerContext
     /// <summary>Charges a write to the background work that it causes, and returns its delay in milliseconds.</summary>
     public int Throttle(Request request, Record? previous, Record record)
     {
-        var delayMs = ReservedKeys.Contains(request.Key) ? ThrottleSlot(request, record) : ThrottleKey(request, previous, record);
+        var isPage = PageKeys.Contains(request.Key.Span);
+        var delayMs =
+            ReservedKeys.Contains(request.Key) && !isPage
+                ? ThrottleSlot(request, record)
+                : ThrottleKey(request, previous, record);
+        if (isPage)
+            Pages.OnPageWritten(request.Id.Client, record, NowMs);
+        else if (request.Operation.Kind == OperationKind.Finish)
+            delayMs = Math.Max(delayMs, Pages.GetDelayMs(request, NowMs));
         ThrottledWrites += delayMs > 0 ? 1 : 0;
         return Math.Max(delayMs, BulkWrites.GetDelayMs(request.Operation, NowMs));
     }

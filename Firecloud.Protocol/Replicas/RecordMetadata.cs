@@ -26,6 +26,9 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
     /// <inheritdoc cref="Record.Modified"/>
     public RecordVersion Modified { get; init; }
 
+    /// <summary>Gets the number of pages that are reachable from the value, which is 0 unless it is a root.</summary>
+    public long TreePages { get; init; }
+
     public bool HasValue { get; init; }
 
     /// <summary>Gets a value indicating whether the record has a value that expires.</summary>
@@ -61,6 +64,7 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
                 ValueBytes = (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0),
                 IsUnaccepted = stored.IsUnaccepted,
                 Modified = record.Modified,
+                TreePages = TreeRoot.GetPageCount(record.ValueKind, record.Value),
                 HasValue = record.Value is not null,
                 HasExpiry = record.EffectiveExpiresAt != 0,
                 IsLocked = record.Lock is not null,

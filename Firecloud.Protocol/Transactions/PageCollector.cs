@@ -62,6 +62,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
                 yield break;
             foreach (var phase in ExcludeReachable(read.Results[0]))
                 yield return phase;
+            read.Results = []; // Thousands of collectors can be in their grace periods.
             if (!rules.Pages.IsWalkComplete(_unreadablePages))
                 yield break;
             if (_candidates.Count > 0)
@@ -98,7 +99,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
         }
     }
 
-    // Thousands of collectors can run concurrently, and the value that has replaced a tree can be large.
+    // The value that has replaced a tree can be large.
     private static OperationResult KeepOnlyRoot(Key _, OperationResult result) =>
         ValueKinds.IsTree(result.ValueKind) ? result : result with { Value = null };
 

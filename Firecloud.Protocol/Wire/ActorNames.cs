@@ -20,4 +20,7 @@ internal static class ActorNames
 
     /// <summary>The actor that deletes idle commit slots.</summary>
     public const string SlotCleaner = "slot-cleaner";
+
+    /// <summary>The actor that deletes the unreachable pages of trees.</summary>
+    public const string PageCollector = "page-collector";
 }

@@ -58,7 +58,7 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge(
             "firecloud.keys",
             "{key}",
-            "The number of keys stored on this node, including tombstones that have not been purged yet.",
+            "The number of keys on this node, including unpurged tombstones but not the pages of collections.",
             s => s.Counters["keys"]
         );
         AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s =>
@@ -72,6 +72,8 @@ internal sealed class NodeMetrics : IDisposable
             "The number of writes to this node's shards that were delayed because background work had fallen behind.",
             "throttledWrites"
         );
+        AddCounter("firecloud.pages.written", "{page}", "The number of pages written to this node's shards.", "pagesWritten");
+        AddCounter("firecloud.pages.deleted", "{page}", "The number of pages deleted from this node's shards.", "pagesDeleted");
         AddGauge("firecloud.store.free", "By", "The free space on the disk or below the memory limit, in bytes.", s =>
             s.Store?.FreeBytes ?? -1
         );

@@ -79,6 +79,27 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
         Assert.Equal(ReplicaOperation.Confirm, Assert.Single(owner.Submit(100, Operation.Get)).Operation);
     }
 
+    [Theory, InlineData(true), InlineData(false)]
+    public void Owner_delays_only_the_finish_of_a_tree_and_only_while_garbage_collection_is_behind(bool isBehind)
+    {
+        var context = new OwnerHarness().Proposer.Context;
+        for (var nowMs = 0; nowMs < 6000; nowMs++)
+        {
+            context.Pages.OnTick(isBehind, context.Calls.NowMs = nowMs);
+            Assert.Equal(0, GetDelayMs(Page, Operation.Delete()));
+        }
+        for (var i = 0; i < 500; i++)
+            Assert.Equal(0, GetDelayMs(Page, Make.Put("v")));
+        var root = new TreeRoot(1, [new TreeChild { PageCount = 1 }]).Encode();
+        var finish = TransactionStep.CreateFinish(default, new(Make.Key, default, root, ValueKind.List, 0, 0));
+
+        Assert.InRange(GetDelayMs(Make.Key, finish), isBehind ? 500 : 0, isBehind ? 1000 : 0);
+        Assert.Equal(0, GetDelayMs(Make.Key, finish with { ValueKind = ValueKind.String }));
+
+        int GetDelayMs(Key key, Operation write) =>
+            context.Throttle(Make.Request(1, write, key: key), null, StoreFixture.Value(1, Make.Text(write.Value)));
+    }
+
     [Fact]
     public void Scan_reads_one_page_per_leaf_and_all_keys_around_the_pages()
     {

@@ -8,6 +8,7 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
@@ -52,6 +53,21 @@ public sealed partial class AuditCoverageTests
                 await client.ExecuteAsync(command.Split(' '));
             Assert.Equal(expected, expected.Select(_ => ReadNextAuditEntry(inbox)).ToArray());
         }
+    }
+
+    [Fact]
+    public async Task Audit_log_names_a_collection_instead_of_each_of_its_pages()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
+        using var inbox = Subscribe(cluster);
+        var pages = Enumerable.Range(0, 20).Select(id => (PageKeys.Create(Make.Key, 1, (ulong)id), Make.Put("v")));
+
+        await client.Transactions.RunAsync([new Phase([.. pages], 30_000)], null, CancellationToken.None);
+        await client.PutAsync("last", Make.Bytes("v"));
+
+        var entries = pages.TakeWhile(_ => ReadNextAuditEntry(inbox) == "ran Page.Put k");
+        Assert.InRange(entries.Count(), 1, 5); // An interval can end between two pages.
     }
 
     [Fact]
@@ -262,6 +278,6 @@ public sealed partial class AuditCoverageTests
         }
     }
 
-    [GeneratedRegex(@"Audit: (?:default|members) at \S+ (.*)")]
+    [GeneratedRegex(@"Audit: \S+ at \S+ (.*)")]
     private static partial Regex AuditEntryPattern();
 }

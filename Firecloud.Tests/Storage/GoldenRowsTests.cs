@@ -48,7 +48,7 @@ public sealed class GoldenRowsTests : IDisposable
         "E 8000000000000003000000032A66756C6C 9AAF16D13D2C9F4B ",
         "F 0000000008 E69B7A7F80683796 A3CBEEB7484D3F120103",
         "F 000000032A 0A493DEC1C904A41 F944A4CEB9F7ACB40103",
-        "H  1512D4A1B0A3C7CB 0A0104040201010101020304050607080200000000000000020203000000000000000400000000000000",
+        "H  6B673CBAD4734285 0B0104040201010101020304050607080200000000000000020203000000000000000400000000000000",
         "J 0000000000 043C4DAC5C0A0CC7 02019A01E9FB7D71F502782801",
         "J 0000000100 4A3A6F0383588723 030113B9A52A0876CBEC9401",
         "K 0000000008706C61696E 34D155DC925031A4 ",
@@ -97,6 +97,31 @@ public sealed class GoldenRowsTests : IDisposable
                 rows.Add(FormatRow(row.Key(), row.Value()));
         });
         Assert.Equal(Golden, rows);
+    }
+
+    [Fact]
+    public async Task Page_balances_match_the_golden_bytes()
+    {
+        using (var store = _fixture.Open())
+        {
+            var root = new TreeRoot(1, [new TreeChild { PageCount = 1 }]).Encode();
+            StoreFixture.Put(store, PageKeys.Create(new Key("a"), 1, 1), StoreFixture.Value(1, "v"));
+            StoreFixture.Put(
+                store,
+                new Key("b"),
+                new Record
+                {
+                    Version = Version,
+                    Value = root,
+                    ValueKind = ValueKind.List,
+                }
+            );
+            await store.SyncAsync();
+        }
+        string[] rows = ["Ga", "Mb", "V"];
+        _fixture.ModifyDatabase(db =>
+            Assert.Equal(["02", "01", "0202"], rows.Select(row => Convert.ToHexString(db.Get(Make.Bytes(row))[8..])))
+        );
     }
 
     [Fact]

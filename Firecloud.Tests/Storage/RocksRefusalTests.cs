@@ -102,7 +102,7 @@ public sealed class RocksRefusalTests : IDisposable
         var doctorError = Assert.Throws<StoreRefusedException>(() => RocksDirectory.Inspect(_fixture.Options));
 
         Assert.Equal(
-            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 10. "
+            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 11. "
                 + "Nothing was changed. To keep the data, start the version of Firecloud that wrote the directory, run "
                 + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.",
             error.Message

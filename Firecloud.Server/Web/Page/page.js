@@ -292,6 +292,8 @@ const BACKLOGS = [
     ["tombstones", 1000000, "Tombstones"],
     ["staleCommitSlots", 10000, "Stale commit slots"],
     ["recordsToErase", 100000, "Records to erase"],
+    ["garbagePages", 1000000, "Garbage pages"],
+    ["garbagePostponedSeconds", 3600, "Garbage collection postponed (s)"],
 ];
 
 function describeStream({ kind, progress, recordsPerSecond, remainingMs }) {

@@ -1,0 +1,325 @@
+using Akka.Actor;
+using Firecloud.Actors.Replica;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Storage;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>
+/// Runs a <see cref="PageCollector"/> for the keys for which the local store has counted garbage. See "Garbage collection" in
+/// docs/internals/collections.md.
+/// </summary>
+/// <param name="node">The context of the node.</param>
+/// <param name="replica">The node's replica actor.</param>
+/// <param name="coordinator">The node's coordinator actor.</param>
+internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IActorRef coordinator) : UntypedActor, IWithTimers
+{
+    private const int GracePeriodMs = 2000;
+    private const int MaxKeysPerQuery = 128;
+    private const int MaxBytesPerQuery = 1 << 20;
+    private const int MaxSmallPhaseRequests = 16;
+
+    // A scan rests longer after many keys, which limits its share of the replica's time.
+    private const int KeysPerMsOfRest = 10;
+
+    // These limits bound the memory of a scan's collectors, and their number to 4,096.
+    private const int MinListedPages = 128;
+    private const int MaxListedPagesPerScan = 8 * PageCollector.MaxListedPages;
+
+    // Writers slow down while the running collectors have this many more garbage pages than live pages.
+    private const int MaxExcessPages = 32_768;
+
+    // The reads for one key cost about as much as deleting this many pages.
+    private const int PagesPerKey = 16;
+
+    private readonly IActorRef _self = Context.Self;
+    private readonly Flow _flow = new("(page collector)");
+    private readonly Scan _frequentScan = new(minGarbage: 256, intervalMs: 1000);
+    private readonly Scan _fullScan = new(minGarbage: 1, intervalMs: 30_000);
+    private readonly Limiter _queries = new(2);
+    private readonly Limiter _bulkQueries = new(1);
+    private readonly Limiter _smallPhases = new(64);
+    private readonly Limiter _largePhases = new(4);
+    private readonly HashSet<Key> _running = [];
+
+    // The keys whose last collector has deleted nothing. Only the next full scan retries them.
+    private readonly HashSet<Key> _deferred = [];
+
+    // The versions of a shard only increase, so a key that is not above the highest version of the previous full scan is idle.
+    private readonly RecordVersion[] _highestSeen = new RecordVersion[node.Configuration.Shards];
+    private RecordVersion[] _idleUpTo = new RecordVersion[node.Configuration.Shards];
+    private Configuration _configuration = node.Configuration;
+    private MemberSet _responsive;
+    private MemberSet _full;
+    private long _lastJobId;
+    private long _excessPages;
+    private long? _postponedSinceMs;
+    private bool _hasPostponedSinceFullScan;
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    protected override void PreStart()
+    {
+        Rest(_frequentScan);
+        Rest(_fullScan);
+    }
+
+    protected override void OnReceive(object message)
+    {
+        switch (message)
+        {
+            case Action continuation:
+                continuation();
+                break;
+            case Tick:
+                Start(_fullScan);
+                break;
+            case MembershipViewChanged view:
+                (_responsive, _full) = (view.Usable - view.Suspected - view.WarmingUp, view.Full);
+                break;
+            case ConfigurationInstalled installed:
+                _configuration = installed.Record.Configuration;
+                break;
+            default:
+                Unhandled(message);
+                break;
+        }
+        node.Counters.IsPageCollectorBehind = _excessPages > MaxExcessPages;
+        node.Counters.GarbagePostponedMs = (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
+    }
+
+    private void Start(Scan scan)
+    {
+        if (scan.IsRunning)
+            return;
+        if (node.Counters.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
+            _postponedSinceMs = null;
+        if (scan == _fullScan)
+        {
+            (_idleUpTo, _hasPostponedSinceFullScan) = ([.. _highestSeen], false);
+            _deferred.Clear();
+        }
+        (scan.IsRunning, scan.Next) = (true, node.Counters.GarbagePages >= scan.MinGarbage ? [] : null);
+        Continue(scan);
+    }
+
+    private void Rest(Scan scan)
+    {
+        Delay(scan, TimeSpan.FromMilliseconds(scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest)), () => Start(scan));
+        (scan.IsRunning, scan.ReadKeys) = (false, 0);
+    }
+
+    private void Continue(Scan scan)
+    {
+        if (!scan.IsRunning || scan.IsReading)
+            return;
+        while (scan.ListedPages < MaxListedPagesPerScan && scan.Found.TryDequeue(out var found))
+            StartIfDue(scan, found);
+        if (scan.Found.Count > 0)
+            return;
+        if (scan.Next is not { } start)
+        {
+            Rest(scan);
+            return;
+        }
+        var isCollected = GetShardFilter();
+        (scan.IsReading, scan.Next) = (true, null);
+        Query(
+            priority: 0,
+            isBulk: false,
+            store => scan.Read(store, start, node.Configuration.Shards, isCollected),
+            _ =>
+            {
+                scan.IsReading = false;
+                Continue(scan);
+            }
+        );
+    }
+
+    // A full member does not store new pages, so the first member with free space collects too.
+    private Predicate<int> GetShardFilter()
+    {
+        var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);
+        return shard =>
+            configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing
+            && (
+                configuration.GetPreferredOwner(shard, responsive) == node.Self
+                || configuration.GetPreferredOwner(shard, withSpace) == node.Self
+            );
+    }
+
+    private void StartIfDue(Scan scan, Candidate found)
+    {
+        var shard = found.Key.Shard(_configuration.Shards);
+        if (scan == _fullScan)
+            _highestSeen[shard] = RecordVersion.Max(_highestSeen[shard], found.Modified);
+        var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
+        if (!isDue || _deferred.Contains(found.Key))
+            return;
+        // An importing shard receives pages before their roots, so its page balances are meaningless.
+        if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
+            Postpone();
+        else if (_running.Add(found.Key))
+        {
+            var collector = new PageCollector(found.Key, _configuration.Shards, Rules.Protocol, found.ListedPages);
+            (scan.ListedPages, _excessPages) = (scan.ListedPages + found.ListedPages, _excessPages + found.ExcessPages);
+            Advance(new Job(++_lastJobId, scan, found, collector, collector.Run().GetEnumerator()));
+        }
+    }
+
+    private void Advance(Job job)
+    {
+        if (!job.Phases.MoveNext())
+            End(job);
+        else if (job.Phases.Current == PageCollector.GracePeriod)
+            Delay(job.Id, TimeSpan.FromMilliseconds(GracePeriodMs), () => Advance(job));
+        else if (job.Phases.Current != PageCollector.Listing)
+            Send(job, job.Phases.Current);
+        else
+            Query(job.Id, job.Found.IsBulk, job.Collector.List, hasRead =>
+            {
+                if (hasRead)
+                    Advance(job);
+                else
+                    End(job);
+            });
+    }
+
+    private void End(Job job)
+    {
+        var (scan, found) = (job.Scan, job.Found);
+        (scan.ListedPages, _excessPages) = (scan.ListedPages - found.ListedPages, _excessPages - found.ExcessPages);
+        _running.Remove(found.Key);
+        if (job.Collector.DeletedPages == 0 && found.Garbage >= _frequentScan.MinGarbage)
+            _deferred.Add(found.Key);
+        if (!job.Collector.IsComplete)
+            Postpone();
+        Continue(scan);
+    }
+
+    private void Postpone() =>
+        (_postponedSinceMs, _hasPostponedSinceFullScan) = (_postponedSinceMs ?? node.Time.MonotonicMs(), true);
+
+    private void Send(Job job, Phase phase)
+    {
+        var limiter = phase.Requests.Count > MaxSmallPhaseRequests ? _largePhases : _smallPhases;
+        limiter.Acquire(job.Id, () =>
+        {
+            List<PendingRequest> requests = [];
+            phase.Start(requests.Add, _flow, () => Post(OnCompleted));
+            coordinator.Tell(requests, ActorRefs.NoSender);
+        });
+
+        void OnCompleted()
+        {
+            Advance(job);
+            limiter.Release();
+        }
+    }
+
+    private void Query(long priority, bool isBulk, Action<IOpenStore> read, Action<bool> completed)
+    {
+        var limiter = isBulk ? _bulkQueries : _queries;
+        var query = new StoreQuery(read, isBulk, pause => Post(() => OnCompleted(pause)));
+        limiter.Acquire(priority, () => replica.Tell(query, ActorRefs.NoSender));
+
+        void OnCompleted(TimeSpan? pause)
+        {
+            completed(pause is not null);
+            if (pause > TimeSpan.Zero)
+                Delay(limiter, pause.Value, limiter.Release);
+            else
+                limiter.Release();
+        }
+    }
+
+    private void Post(Action continuation) => _self.Tell(continuation, ActorRefs.NoSender);
+
+    private void Delay(object timer, TimeSpan delay, Action continuation) => Timers.StartSingleTimer(timer, continuation, delay);
+
+    private sealed record Job(long Id, Scan Scan, Candidate Found, PageCollector Collector, IEnumerator<Phase> Phases);
+
+    private sealed record Candidate(Key Key, long Garbage, long Live, RecordVersion Modified, bool HasBackup)
+    {
+        // A listing includes the live pages, so its cost is proportional to the garbage only above this share.
+        public bool IsWorthListing => 2 * Garbage >= Live;
+
+        public bool IsBulk => !IsWorthListing && Live > MinListedPages;
+
+        // The margin is for the pages that are written before the listing ends.
+        public int ListedPages => (int)Math.Clamp(2 * (Garbage + Live), MinListedPages, PageCollector.MaxListedPages);
+
+        public long ExcessPages => Garbage > Live ? Garbage - Live + PagesPerKey : 0;
+    }
+
+    /// <summary>A repeated pass over the keys that have a minimum number of garbage pages.</summary>
+    private sealed class Scan(int minGarbage, int intervalMs)
+    {
+        public int MinGarbage => minGarbage;
+
+        public int IntervalMs => intervalMs;
+
+        public bool IsRunning { get; set; }
+
+        // While this is true, only the replica's thread may use Next, ReadKeys and Found.
+        public bool IsReading { get; set; }
+
+        public byte[]? Next { get; set; }
+
+        public long ReadKeys { get; set; }
+
+        public Queue<Candidate> Found { get; } = new();
+
+        public int ListedPages { get; set; }
+
+        public void Read(IOpenStore store, byte[] start, int shards, Predicate<int> isCollected)
+        {
+            var bytes = 0;
+            foreach (var (key, garbage) in store.GetGarbage(start))
+            {
+                var shard = key.Shard(shards);
+                if (garbage >= minGarbage && isCollected(shard))
+                {
+                    var root = store.GetMetadata(shard, key);
+                    var hasBackup = store.GetMetadata(shard, TransactionKeys.ForBackupList(shard)).HasValue;
+                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, hasBackup));
+                    bytes += root.ValueBytes;
+                }
+                bytes += key.Length;
+                if (++ReadKeys % MaxKeysPerQuery != 0 && bytes < MaxBytesPerQuery)
+                    continue;
+                Next = [.. key.Span, 0];
+                break;
+            }
+        }
+    }
+
+    /// <summary>Limits the steps that are in flight. The oldest collector goes first, so that few of them hold a root.</summary>
+    private sealed class Limiter(int maxInFlight)
+    {
+        private readonly PriorityQueue<Action, long> _waiting = new();
+        private int _count;
+
+        public void Acquire(long priority, Action start)
+        {
+            if (++_count <= maxInFlight)
+                start();
+            else
+                _waiting.Enqueue(start, priority);
+        }
+
+        public void Release()
+        {
+            _count--;
+            if (_waiting.TryDequeue(out var start, out _))
+                start();
+        }
+    }
+}

@@ -1,0 +1,26 @@
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+
+namespace Firecloud.Actors.Replica;
+
+/// <summary>A short read of the local store, which only the replica actor may access.</summary>
+/// <param name="Read">Reads the store on the replica's thread.</param>
+/// <param name="IsBulk">True if the read is charged to the replica's <see cref="Pacer"/>.</param>
+/// <param name="Completed">Receives the time to wait before the next read, or null if the store has failed.</param>
+internal sealed record StoreQuery(Action<IOpenStore> Read, bool IsBulk, Action<TimeSpan?> Completed)
+{
+    public void Run(IOpenStore store, Pacer pacer)
+    {
+        TimeSpan? pause = null;
+        try
+        {
+            using (IsBulk ? pacer.Measure() : default(Pacer.Measurement?))
+                Read(store);
+            pause = TimeSpan.FromMilliseconds(IsBulk ? pacer.DelayMicros / 1000 : 0);
+        }
+        finally
+        {
+            Completed(pause);
+        }
+    }
+}

@@ -1,0 +1,214 @@
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Replica;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Tests.Collections;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Xunit.Abstractions;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Actors;
+
+/// <summary>Tests garbage collection in virtual time, on a store that starts with one deep tree and no garbage.</summary>
+public sealed class PageCollectorConversationTests : ConversationTestKit
+{
+    private static readonly Key Key = GroupHarness.Key;
+    private static readonly Key Backups = TransactionKeys.ForBackupList(0);
+
+    private readonly Queue<object> _messages = new();
+    private readonly GroupHarness _tree = new(maxValueBytes: 512);
+    private readonly TreeRoot _root;
+    private NodeCounters _counters = null!;
+    private ulong _sequence;
+    private int _queries;
+    private int _requests;
+
+    public PageCollectorConversationTests(ITestOutputHelper output)
+        : base(output)
+    {
+        var others = ActorOfAsTestActorRef<Recorder>(Props.Create(() => new Recorder(_messages)));
+        Start<PageCollectorActor>(Master, node =>
+        {
+            _counters = node.Counters;
+            return Props.Create(() => new PageCollectorActor(node, others, others));
+        });
+        _tree.Run(CollectionOperation.EditList(list => list.Insert(0, Enumerable.Repeat(new byte[100], 600))));
+        _root = _tree.Root!;
+        foreach (var (key, (value, kind)) in _tree.Values)
+            Write(key, value, kind);
+    }
+
+    [Fact]
+    public void Collector_does_nothing_for_a_tree_without_garbage()
+    {
+        Run(seconds: 100);
+
+        Assert.Equal((0, 0), (_queries, _requests));
+    }
+
+    [Fact]
+    public void Collector_lists_a_tree_with_little_garbage_only_when_it_is_idle()
+    {
+        AddGarbage(Key, 300);
+        for (var i = 0; i < 5; i++)
+        {
+            Run(seconds: 20);
+            Write(Key, _root.Encode(), ValueKind.List);
+        }
+        Assert.Equal(0, _requests);
+
+        Run(seconds: 65);
+
+        AssertOnlyTreeRemains();
+    }
+
+    [Theory, InlineData(400, false), InlineData(PageCollector.MaxListedPages + 1, true)]
+    public void Collector_deletes_much_garbage_immediately_and_reports_an_excess(int pages, bool isBehind)
+    {
+        AddGarbage(Key, pages);
+
+        Run(seconds: 2);
+        Assert.Equal((pages, isBehind), (Store.Pages.Garbage, _counters.IsPageCollectorBehind));
+        Run(seconds: 5);
+
+        AssertOnlyTreeRemains();
+        Assert.False(_counters.IsPageCollectorBehind);
+    }
+
+    [Fact]
+    public void Collector_deletes_thousands_of_small_trees_per_second()
+    {
+        for (var i = 0; i < 5000; i++)
+            AddGarbage(new Key($"{i}"), 1);
+
+        Run(seconds: 31);
+        Assert.Equal((3 * 4096, true), (_requests, _counters.IsPageCollectorBehind));
+        Run(seconds: 5);
+
+        AssertOnlyTreeRemains();
+    }
+
+    [Theory, InlineData(true), InlineData(false)]
+    public void Collector_reports_the_age_of_work_that_a_backup_or_a_suspension_postpones(bool isBackup)
+    {
+        var active = Membership;
+        AddGarbage(Key, 40_000);
+        if (isBackup)
+            Write(Backups, [1]);
+        else
+            Install(new(active.Configuration.WithPlacement(active.Configuration.Placement with { AwaitsRestore = true })));
+
+        Run(seconds: 100);
+        Assert.Equal((0, false), (_requests, _counters.IsPageCollectorBehind));
+        Assert.InRange(_counters.GarbagePostponedMs, 95_000, 100_000);
+        Write(Backups, null);
+        Install(active);
+        Run(seconds: 6);
+
+        AssertOnlyTreeRemains();
+        Assert.Equal(0, _counters.GarbagePostponedMs);
+    }
+
+    [Theory, InlineData("missing"), InlineData("invalid"), InlineData("shared")]
+    public void Collector_keeps_a_corrupt_tree_without_spinning_until_its_key_is_replaced(string defect)
+    {
+        var top = _root.GetPages().First();
+        if (defect == "shared")
+            Write(Key, new TreeRoot(_root.Id, [new(default, new TreeNode([top, top]))]).Encode(), ValueKind.List);
+        else
+            Write(PageKeys.Create(Key, _root.Id, top.PageId), defect == "missing" ? null : [1]);
+        AddGarbage(Key, 2000);
+
+        Run(seconds: 25);
+        Assert.InRange(_requests, 3, 4);
+        Assert.NotEqual(0, _counters.GarbagePostponedMs);
+        Write(Key, [1]);
+        Run(seconds: 10);
+
+        Assert.Empty(GetStoredPages());
+    }
+
+    [Theory, InlineData(0, true), InlineData(2, true), InlineData(0, false), InlineData(1, false), InlineData(2, false)]
+    public void Collector_stops_after_a_read_that_fails_or_finds_a_backup(int index, bool findsBackup)
+    {
+        var (collector, reads) = (new PageCollector(Key, 1, Rules.Protocol), 0);
+        var result = findsBackup ? OperationResult.Applied with { Value = [1] } : FailureResults.Cancelled;
+
+        foreach (var phase in collector.Run())
+        {
+            if (phase == PageCollector.Listing)
+                collector.List(Store);
+            else
+                phase.Results = [reads++ == index ? result : OperationResult.Applied];
+        }
+
+        Assert.Equal((false, 0), (collector.IsComplete, collector.DeletedPages));
+    }
+
+    private void AssertOnlyTreeRemains() =>
+        Assert.Equal(_tree.Values.Keys.Where(key => PageKeys.Contains(key.Span)).Order(Key.ByBytes), GetStoredPages());
+
+    private IEnumerable<Key> GetStoredPages() =>
+        Store.GetRange(PageKeys.Interval, false, int.MaxValue).Where(page => !page.Stored.Record.IsTombstone).Select(p => p.Key);
+
+    private void AddGarbage(Key key, int pages)
+    {
+        for (var id = 0u; id < pages; id++)
+            Write(PageKeys.Create(key, _root.Id - (id % 2), id), [1]);
+    }
+
+    private void Write(Key key, byte[]? value, ValueKind kind = ValueKind.String)
+    {
+        var version = Make.Version(1, ++_sequence);
+        Store.StoreRecord(
+            0,
+            key,
+            new(
+                new Record
+                {
+                    Version = version,
+                    Modified = version,
+                    Value = value,
+                    ValueKind = kind,
+                },
+                false
+            )
+        );
+        _counters.GarbagePages = Store.Pages.Garbage;
+    }
+
+    private void Run(int seconds)
+    {
+        for (var step = 0; step < 10 * seconds; step++)
+        {
+            Time.Advance(TimeSpan.FromMilliseconds(100));
+            while (_messages.TryDequeue(out var message))
+            {
+                _queries += message is StoreQuery ? 1 : 0;
+                (message as StoreQuery)?.Run(Store, new Pacer(() => 0));
+                (message as List<PendingRequest>)?.ForEach(Execute);
+            }
+        }
+    }
+
+    private void Execute(PendingRequest request)
+    {
+        _requests++;
+        if (!request.Operation.IsRead)
+            Write(request.Key, null);
+        var record = Store.Get(0, request.Key).Record;
+        request.Complete(OperationResult.Applied with { Value = record.Value, ValueKind = record.ValueKind });
+    }
+
+    private sealed class Recorder(Queue<object> messages) : UntypedActor
+    {
+        protected override void OnReceive(object message) => messages.Enqueue(message);
+    }
+}
