@@ -17,7 +17,7 @@ internal enum BlockKind : byte
 internal static class BackupFormat
 {
     /// <summary>The format version that this program writes, which is also the newest version that it can read.</summary>
-    public const uint Format = 3;
+    public const uint Format = 4;
 
     /// <summary>The first format that stores the type of each value. See <see cref="LegacyHash"/> for older formats.</summary>
     public const uint FirstTypedFormat = 3;
@@ -109,6 +109,10 @@ internal static class BackupFormat
         writer.WriteBytes(record.Value);
         writer.WriteVersion(record.Version);
         writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
+        if (!ValueKinds.IsTree(record.ValueKind))
+            return;
+        writer.WriteVarint((ulong)record.Offset);
+        writer.WriteVarint((ulong)record.Count);
     }
 
     public static BackupRecord ReadRecord(ref ByteReader reader, uint format)
@@ -120,7 +124,9 @@ internal static class BackupFormat
             reader.ReadVersion(),
             reader.ReadExpiry(out var leaseMs)
         );
-        if (!ValueKinds.IsWellFormed(kind, record.Value))
+        if (ValueKinds.IsTree(kind))
+            record = record with { Offset = ReadElementCount(ref reader), Count = ReadElementCount(ref reader) };
+        if (!(record.IsChunk ? Chunks.IsWellFormed(kind, record.Value) : ValueKinds.IsWellFormed(kind, record.Value)))
             throw new MalformedBytesException($"The value of a record is not a valid {ValueKinds.GetName(kind)}.");
         return leaseMs <= Operation.MaxLeaseMs
             ? record with
@@ -143,6 +149,8 @@ internal static class BackupFormat
         writer.WriteVarint((ulong)summary.LongestValue);
         writer.WriteVarint(summary.HighestEpoch);
         writer.WriteVarint(summary.HighestRound);
+        foreach (var key in summary.CorruptKeys)
+            writer.WriteBytes(key.Bytes);
         return writer;
     }
 
@@ -157,9 +165,23 @@ internal static class BackupFormat
             reader.ReadInt32(),
             reader.ReadEpoch(),
             reader.ReadBallotRound()
-        );
+        )
+        {
+            CorruptKeys = ReadKeys(ref reader),
+        };
 
     public static ByteReader CreateReader(ReadOnlySpan<byte> content) => new(content, Votes.MaxMembers, 65536);
+
+    private static StoreKey[] ReadKeys(ref ByteReader reader)
+    {
+        List<StoreKey> keys = [];
+        while (!reader.AtEnd)
+            keys.Add(reader.ReadKey().Bytes);
+        return [.. keys];
+    }
+
+    private static long ReadElementCount(ref ByteReader reader) =>
+        reader.ReadVarint() is > 0 and var count ? TreeChild.CheckTotal(count) : 0;
 
     private static DateTimeOffset ReadTimestamp(ref ByteReader reader)
     {

@@ -53,6 +53,9 @@ internal sealed class BackupReader : IDisposable
 
     public BackupHeader Header { get; }
 
+    /// <summary>Gets a value indicating whether the file is the result of a scan, whose trees have not been read yet.</summary>
+    public bool AllowsRoots { get; init; }
+
     /// <summary>Gets the summary stored at the end of the file, or null until all records have been read.</summary>
     public BackupSummary? Summary { get; private set; }
 
@@ -65,7 +68,7 @@ internal sealed class BackupReader : IDisposable
     /// <exception cref="BackupFileException">The file is corrupt or truncated.</exception>
     public IEnumerable<BackupRecord> ReadRecords()
     {
-        var (records, bytes) = (0L, 0L);
+        var (records, bytes, chunks) = (0L, 0L, new ChunkValidator());
         while (true)
         {
             var (kind, content) = ReadNextBlock();
@@ -78,11 +81,15 @@ internal sealed class BackupReader : IDisposable
                 throw CorruptionError($"Expected a records block, but found a block of kind {(byte)kind}.");
             foreach (var record in Parse(content, ReadAll))
             {
-                records++;
+                if ((record.IsRoot && !AllowsRoots ? "A collection has no elements." : chunks.Validate(record)) is { } error)
+                    throw CorruptionError(error);
+                records += record.KeyCount;
                 bytes += record.Size;
                 yield return _format >= BackupFormat.FirstTypedFormat ? record : record.WithInferredType();
             }
         }
+        if (chunks.EndError is { } incomplete)
+            throw CorruptionError(incomplete);
         if (Summary.Records != records || Summary.Bytes != bytes)
         {
             throw CorruptionError(

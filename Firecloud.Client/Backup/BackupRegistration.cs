@@ -7,7 +7,7 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>
 /// Maintains the entries of one backup in the shards' lists of running backups, and removes them on disposal. The cluster keeps
-/// the commits that the backup needs for as long as the entries exist.
+/// the commits that the backup needs, and all pages of the shards, for as long as the entries exist.
 /// </summary>
 /// <param name="client">A client that has admin rights.</param>
 /// <param name="shards">The shards that the backup saves, which must be all shards of the cells that it saves.</param>
@@ -34,19 +34,40 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     /// <summary>Gets the time between two renewals of the entry.</summary>
     public TimeSpan RenewalInterval { get; init; } = TimeSpan.FromSeconds(20);
 
+    /// <summary>Gets the ID and the attempt of the entry in the first shard.</summary>
+    public RunningBackup FirstEntry => new(Id, BackupState.Collecting, 0, _attempts[0]);
+
+    /// <summary>Adds entries that only pause garbage collection. Returns null if the client lacks admin rights.</summary>
+    /// <exception cref="FirecloudException">An entry could not be written.</exception>
+    public static async Task<BackupRegistration?> TryProtectPagesAsync(
+        FirecloudClient client,
+        int[] shards,
+        CancellationToken stop
+    )
+    {
+        var registration = new BackupRegistration(client, shards);
+        try
+        {
+            await registration.AddAsync(BackupState.Collecting, stop).ConfigureAwait(false);
+            registration._renewals = registration.RenewUntilStoppedAsync();
+            return registration;
+        }
+        catch (Exception e)
+        {
+            await registration.DisposeAsync().ConfigureAwait(false);
+            if (e is FirecloudRefusedException { Reason: RefusalReason.PermissionDenied })
+                return null;
+            throw;
+        }
+    }
+
     /// <summary>Adds the entries. Transactions that lock their keys from now on keep their commits for this backup.</summary>
     /// <exception cref="FirecloudException">An entry could not be written.</exception>
     public async Task StartRecordingAsync(CancellationToken cancellationToken)
     {
-        await UpdateAllAsync(Add, cancellationToken).ConfigureAwait(false);
+        await AddAsync(BackupState.Starting, cancellationToken).ConfigureAwait(false);
         await AdvanceAsync(BackupState.Recording, cancellationToken).ConfigureAwait(false);
         _renewals = RenewUntilStoppedAsync();
-
-        void Add(int index, List<RunningBackup> backups)
-        {
-            Remove(backups);
-            backups.Add(new RunningBackup(Id, BackupState.Starting, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
-        }
     }
 
     /// <summary>Excludes later transactions from the backup. The recorded commits stay available.</summary>
@@ -92,6 +113,17 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
             Expiry = ExpiryRule.At,
         };
         return Operation.FromUpdate(update, value).WithExpiryOf(0, LifetimeMs) with { ExpectedVersion = expected };
+    }
+
+    private Task AddAsync(BackupState state, CancellationToken cancellationToken)
+    {
+        return UpdateAllAsync(Add, cancellationToken);
+
+        void Add(int index, List<RunningBackup> backups)
+        {
+            Remove(backups);
+            backups.Add(new RunningBackup(Id, state, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
+        }
     }
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
@@ -164,6 +196,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
             if (result.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > RetryTimeout)
             {
                 throw new FirecloudRefusedException(
+                    result.Reason == RefusalCode.PermissionDenied ? RefusalReason.PermissionDenied : RefusalReason.Unavailable,
                     "The backup could not update its registration in the cluster. "
                         + (result.Kind == ResultKind.Done ? "Too many backups are running. Run it again later." : result.Message)
                 );

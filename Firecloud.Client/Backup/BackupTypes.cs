@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>A key and its value in a backup.</summary>
+/// <summary>A key and its value in a backup, or one of the <see cref="Chunks"/> of a tree.</summary>
 /// <param name="Key">The bytes of the key.</param>
 /// <param name="Value">The bytes of the value.</param>
 /// <param name="Version">The version that the value had in the source cluster.</param>
@@ -20,8 +20,29 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// <summary>Gets the data type of the value.</summary>
     public ValueKind ValueKind { get; init; }
 
-    /// <summary>Gets the length of the key and the value together, in bytes.</summary>
-    public int Size => Key.Length + Value.Length;
+    /// <summary>Gets the number of elements that precede a chunk in its collection.</summary>
+    public long Offset { get; init; }
+
+    /// <summary>Gets the number of elements in all chunks of the collection, or 0 if the record is not a chunk.</summary>
+    public long Count { get; init; }
+
+    public bool IsChunk => Count > 0;
+
+    /// <summary>Gets a value indicating whether the value is a <see cref="TreeRoot"/>, which no complete file contains.</summary>
+    public bool IsRoot => ValueKinds.IsTree(ValueKind) && !IsChunk;
+
+    /// <summary>Gets the <see cref="Offset"/> of the next chunk.</summary>
+    public long EndOffset => IsChunk ? Offset + HashValue.CountFields(Value) : 0;
+
+    /// <summary>Gets 1 for the first record of a key, and 0 for a further chunk.</summary>
+    public int KeyCount => Offset == 0 ? 1 : 0;
+
+    /// <summary>Gets the length of the key and the value together, in bytes. A key counts only once.</summary>
+    public int Size => (KeyCount * Key.Length) + Value.Length;
+
+    /// <summary>Creates the record from the result of a get. Returns null if the key has no value.</summary>
+    internal static BackupRecord? From(Key key, in OperationResult get) =>
+        get.Value is null ? null : From(new RangeEntry(key, get.Version, get.ValueKind, get.Value, get.ExpiresAt, get.LeaseMs));
 
     /// <summary>Creates the record from the result of a range read.</summary>
     internal static BackupRecord From(in RangeEntry entry) =>
@@ -76,7 +97,7 @@ public sealed record BackupHeader(
 /// <param name="Records">The number of keys in the backup.</param>
 /// <param name="Bytes">The total size of all keys and values, in bytes.</param>
 /// <param name="LongestKey">The length of the longest key, in bytes.</param>
-/// <param name="LongestValue">The length of the longest value, in bytes.</param>
+/// <param name="LongestValue">The length of the longest value, or element of a list or large collection, in bytes.</param>
 /// <param name="HighestEpoch">
 /// An upper bound on the configuration epoch of every write that the source cluster made before the backup started.
 /// </param>
@@ -94,7 +115,13 @@ public sealed record BackupSummary(
     int LongestValue,
     uint HighestEpoch,
     ulong HighestRound
-);
+)
+{
+    internal const int MaxCorruptKeys = 100;
+
+    /// <summary>Gets up to 100 keys that the backup lacks, because their collections were corrupt in the cluster.</summary>
+    public IReadOnlyList<StoreKey> CorruptKeys { get; init; } = [];
+}
 
 /// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>
 public sealed class BackupFileException : Exception

@@ -11,6 +11,7 @@ internal sealed class BackupWriter : IDisposable
     private readonly string _target;
     private readonly PartialFile _file;
     private readonly bool _isDirectory;
+    private readonly List<StoreKey> _corruptKeys = [];
     private ByteWriter _records = new(Votes.MaxMembers, 0, BackupFormat.BlockSize);
     private BackupHeader? _header;
     private long _blockCount;
@@ -45,11 +46,38 @@ internal sealed class BackupWriter : IDisposable
     public void Add(BackupRecord record)
     {
         BackupFormat.Write(_records, record);
-        Records++;
+        Records += record.KeyCount;
         Bytes += record.Size;
-        _longest = (Math.Max(_longest.Key, record.Key.Length), Math.Max(_longest.Value, record.Value.Length));
+        _longest = (Math.Max(_longest.Key, record.Key.Length), Math.Max(_longest.Value, Chunks.GetLimitedBytes(record)));
         if (_records.Length >= BackupFormat.BlockSize)
             WriteRecords();
+    }
+
+    /// <summary>
+    /// Adds the chunks of a tree. If the tree is corrupt, only its key is saved, in <see cref="BackupSummary.CorruptKeys"/>. Any
+    /// writer can store a corrupt tree, which must not prevent the backup of the other keys.
+    /// </summary>
+    public async Task AddTreeAsync(byte[] key, IAsyncEnumerable<BackupRecord> chunks, Action<BackupRecord> onAdded)
+    {
+        var (block, blockBytes, fileBytes) = (_records, _records.Length, _file.Stream.Position);
+        var totals = (Records, Bytes, _blockCount, _longest);
+        try
+        {
+            await foreach (var chunk in chunks.ConfigureAwait(false))
+            {
+                Add(chunk);
+                onAdded(chunk);
+            }
+        }
+        catch (MalformedBytesException)
+        {
+            (Records, Bytes, _blockCount, _longest) = totals;
+            _file.Stream.SetLength(fileBytes);
+            _records = new ByteWriter(Votes.MaxMembers, 0);
+            _records.WriteRaw(block.WrittenSpan[..blockBytes]);
+            if (_corruptKeys.Count < BackupSummary.MaxCorruptKeys)
+                _corruptKeys.Add(key);
+        }
     }
 
     /// <summary>Writes the remaining records and the end block, and renames the file to its final name.</summary>
@@ -69,7 +97,7 @@ internal sealed class BackupWriter : IDisposable
     public BackupReader ReadBack()
     {
         WriteEnd(_target, _header!.Begun, default);
-        return new BackupReader(_file.Close());
+        return new BackupReader(_file.Close()) { AllowsRoots = true };
     }
 
     /// <summary>Closes the file, and deletes it if the backup was not completed.</summary>
@@ -87,7 +115,10 @@ internal sealed class BackupWriter : IDisposable
             _longest.Value,
             highestBallot.Epoch,
             highestBallot.Round
-        );
+        )
+        {
+            CorruptKeys = _corruptKeys.ToArray(),
+        };
         if (_records.Length > 0)
             WriteRecords();
         WriteBlock(BlockKind.End, BackupFormat.Write(summary));

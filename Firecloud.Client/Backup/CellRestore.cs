@@ -41,24 +41,81 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                     + "To overwrite the keys of all cells, use --force without --cell."
             );
         CheckFile(summary.Header, lost);
+        Placement ready;
+        BackupSummary written;
         try
         {
             // A cell that has left the empty status without the flag has received accept-loss from another operator.
             await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
-            var ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
+            ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
             if (!ready.AwaitsRestore)
                 throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
             CheckFile(summary.Header, ready); // The maps of the other cells can show further shards.
-            var written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
+            written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
-            return HasKeptState(last) ? written : throw new FirecloudRefusedException($"Cell {cell} has lost state again.");
+            if (!HasKeptState(last))
+                throw new FirecloudRefusedException($"Cell {cell} has lost state again.");
 
             bool HasKeptState(Placement own) => own.Status == PlacementStatus.Active && own.Incarnation == ready.Incarnation;
         }
         catch (Exception e) when (e is FirecloudException or BackupFileException or IOException)
         {
             throw new FirecloudOutcomeUnknownException($"{e.Message} It is safe to repeat the restore.");
+        }
+        try
+        {
+            return await ReplaceIncompleteTreesAsync(written, ready, progress, stop).ConfigureAwait(false);
+        }
+        catch (Exception e) when (e is FirecloudException or BackupFileException or IOException)
+        {
+            throw new FirecloudOutcomeUnknownException(
+                $"Cell {cell} has resumed, but collections in the shards that it was handing over may be incomplete. A backup "
+                    + $"lists the corrupt keys. {e.Message}"
+            );
+        }
+    }
+
+    // The target of a move keeps a root that it has received, although pages of that root may have been lost with the source.
+    // Such a page is known to be absent only after the source has resumed.
+    private async Task<BackupSummary> ReplaceIncompleteTreesAsync(
+        BackupSummary summary,
+        Placement own,
+        IProgress<BulkProgress>? progress,
+        CancellationToken stop
+    )
+    {
+        var shards = Enumerable.Range(0, own.Map.Shards.Count).ToArray();
+        var exported = Array.FindAll(shards, shard => own.GetRole(shard) == ShardRole.Exporting);
+        if (exported.Length == 0)
+            return summary;
+        var registration = await BackupRegistration.TryProtectPagesAsync(client, exported, stop).ConfigureAwait(false)
+            ?? throw new FirecloudRefusedException(RefusalReason.PermissionDenied, "The client has lost its admin rights.");
+        await using var disposal = registration.ConfigureAwait(false);
+        var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of([.. shards.Except(exported)]) };
+        var (trees, incomplete, replaced) = (new ChunkReader(client, stop), new HashSet<Key>(), new HashSet<Key>());
+        await foreach (var root in scan.ReadAsync(withValues: true, stop).Where(record => record.IsRoot).ConfigureAwait(false))
+        {
+            var key = new Key(root.Key);
+            if (!scan.MissingShards.Contains(key, shards.Length) && !await trees.IsCompleteAsync(root).ConfigureAwait(false))
+                incomplete.Add(key);
+        }
+        if (incomplete.Count == 0)
+            return summary;
+        await registration.RenewAsync(stop).ConfigureAwait(false); // Otherwise, a page may merely have been collected.
+        using var reader = new BackupReader(summary.File);
+        var step = new ProgressStep("repair", progress) { GetFraction = () => reader.Fraction };
+        await new RecordLoader(client, step, stop).WriteAsync(ReadSaved().ToAsyncEnumerable()).ConfigureAwait(false);
+        var corrupt = incomplete.Except(replaced).Select(key => new StoreKey(key.Bytes)).Concat(summary.CorruptKeys);
+        return summary with { CorruptKeys = [.. corrupt.Take(BackupSummary.MaxCorruptKeys)] };
+
+        IEnumerable<BackupRecord> ReadSaved()
+        {
+            foreach (var record in reader.ReadRecords().Where(record => incomplete.Contains(new Key(record.Key))))
+            {
+                replaced.Add(new Key(record.Key));
+                yield return record;
+            }
         }
     }
 
@@ -92,8 +149,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         var records = reader
             .ReadRecords()
             .Where(record => own.GetRole(new Key(record.Key).Shard(own.Map.Shards.Count)) != ShardRole.Absent);
-        var loader = new RecordLoader(client) { RestoresCell = true };
-        await loader.WriteAsync(records.ToAsyncEnumerable(), step, stop).ConfigureAwait(false);
+        var loader = new RecordLoader(client, step, stop) { RestoresCell = true };
+        await loader.WriteAsync(records.ToAsyncEnumerable()).ConfigureAwait(false);
         return summary with { Records = step.Records, Bytes = step.Bytes };
     }
 

@@ -19,6 +19,7 @@ public static class FirecloudBackup
     /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
     /// point-in-time snapshot across keys. It never contains a part of a transaction, and it does not pause transactions. A
     /// backup does not contain locks. The time of the backup is stored in the cluster, whose nodes export it as a metric.
+    /// A backup that has <see cref="BackupSummary.CorruptKeys"/> does not update that time.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster to back up.</param>
     /// <param name="target">
@@ -42,7 +43,8 @@ public static class FirecloudBackup
     {
         var summary = await WriteAsync(client, target, allowsPartial: false, progress, cancellationToken).ConfigureAwait(false);
         // The file is complete, so a failure to record it must not fail the call.
-        _ = await RecordAsync(client, summary).ConfigureAwait(false);
+        if (summary.CorruptKeys.Count == 0)
+            _ = await RecordAsync(client, summary).ConfigureAwait(false);
         return summary;
     }
 
@@ -70,39 +72,51 @@ public static class FirecloudBackup
             .ConfigureAwait(false);
         var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of(missing) };
         var step = new ProgressStep("backup", progress) { GetFraction = () => scan.Fraction };
-        BackupJournal journal;
         var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
-        await using (registration.ConfigureAwait(false))
+        await using var disposal = registration.ConfigureAwait(false);
+        await registration.StartRecordingAsync(cancellationToken).ConfigureAwait(false);
+        if (cluster.ClusterId == 0) // The cluster has bootstrapped in the meantime.
+            cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
+        var (elements, copiedElements) = (0.0, 0L);
+        await foreach (var record in scan.ReadAsync(withValues: true, cancellationToken).ConfigureAwait(false))
         {
-            await registration.StartRecordingAsync(cancellationToken).ConfigureAwait(false);
-            if (cluster.ClusterId == 0) // The cluster has bootstrapped in the meantime.
-                cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-            writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
-            await foreach (var record in scan.ReadAsync(withValues: true, cancellationToken).ConfigureAwait(false))
-            {
-                writer.Add(record);
-                step.Add(1, record.Size);
-            }
-            await registration.StopRecordingAsync(cancellationToken).ConfigureAwait(false);
-            journal = new BackupJournal(registration.Id, cluster.Limits);
-            await foreach (var slot in scan.ReadSlotsAsync(cancellationToken).ConfigureAwait(false))
-                journal.Add(slot.Value);
-            // If the registration had expired in the meantime, the cluster could have deleted slots before they were read.
-            await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
+            writer.Add(record);
+            step.Add(1, record.Size);
+            elements += record.IsRoot ? TreeRoot.GetCount(record.Value) : 0;
         }
+        await registration.StopRecordingAsync(cancellationToken).ConfigureAwait(false);
+        var journal = new BackupJournal(registration.Id, cluster.Limits);
+        await foreach (var slot in scan.ReadSlotsAsync(cancellationToken).ConfigureAwait(false))
+            journal.Add(slot.Value);
+        if (elements > 0)
+        {
+            step.Complete();
+            step = new ProgressStep("collections", progress) { GetFraction = () => copiedElements / elements };
+        }
+        using var merged = journal.IsEmpty && elements == 0 ? null : new BackupWriter(target);
+        if (merged is not null)
+            await MergeAsync(client, writer, journal, merged, OnCopied, cancellationToken).ConfigureAwait(false);
+        // If the registration had expired in the meantime, the cluster could have deleted slots or pages before they were read.
+        await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
         if (missing.Length > 0)
         {
             var latest = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
             BackupScope.CheckSeparated(latest.Configuration.Placement.Map, missing);
         }
-        using var merged = journal.IsEmpty ? null : Merge(writer, journal, target, cancellationToken);
         // Range reads report no rounds, so the first ballot of the next epoch serves as the upper bound.
         var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
         step.Complete();
         return summary;
+
+        void OnCopied(BackupRecord chunk)
+        {
+            copiedElements += chunk.EndOffset - chunk.Offset;
+            step.Add(chunk.KeyCount, chunk.Size);
+        }
     }
 
-    /// <summary>Reads an entire backup file, verifies all checksums, and returns a summary of the contents.</summary>
+    /// <summary>Reads an entire backup file, verifies its checksums and element counts, and returns a summary.</summary>
     /// <param name="file">The path of the backup file.</param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
     /// <param name="cancellationToken">A token that cancels the verification.</param>
@@ -119,7 +133,7 @@ public static class FirecloudBackup
         foreach (var record in reader.ReadRecords())
         {
             cancellationToken.ThrowIfCancellationRequested();
-            step.Add(1, record.Size);
+            step.Add(record.KeyCount, record.Size);
         }
         step.Complete();
         return reader.Summary!;
@@ -189,9 +203,10 @@ public static class FirecloudBackup
         {
             using var reader = new BackupReader(file);
             var scan = new RangeScanReader(client);
+            var stored = scan.ReadAsync(withValues: true, cancellationToken);
             restored = await RestoreTarget
                 .CheckAsync(
-                    scan.ReadAsync(withValues: true, cancellationToken),
+                    resume ? new ChunkReader(client, cancellationToken).ExpandAsync(stored) : stored,
                     resume ? reader.ReadRecords() : [],
                     ignoreVersions ? 0 : (long)savedEpoch + Epochs.RestoreJump,
                     new ProgressStep("compare", progress) { GetFraction = () => scan.Fraction }
@@ -214,32 +229,29 @@ public static class FirecloudBackup
         }
     }
 
-    // Copies the scanned records to a second temporary file and applies the journal, so that each key occurs once in a backup.
-    private static BackupWriter Merge(
+    // Copies the scanned records to a second temporary file, applies the journal and replaces each root with its chunks. Reading
+    // the trees during the scan would prolong the recording, and waste the work for each root that the journal replaces.
+    private static async Task MergeAsync(
+        FirecloudClient client,
         BackupWriter scanned,
         BackupJournal journal,
-        string target,
+        BackupWriter merged,
+        Action<BackupRecord> onChunk,
         CancellationToken cancellationToken
     )
     {
         using var reader = scanned.ReadBack();
-        var merged = new BackupWriter(target);
-        try
+        merged.WriteHeader(reader.Header);
+        var (missing, trees) = (ShardSet.Of(reader.Header.MissingShards), new ChunkReader(client, cancellationToken));
+        foreach (var record in journal.ApplyTo(reader.ReadRecords()))
         {
-            merged.WriteHeader(reader.Header);
-            var missing = ShardSet.Of(reader.Header.MissingShards);
-            foreach (var record in journal.ApplyTo(reader.ReadRecords()))
-            {
-                cancellationToken.ThrowIfCancellationRequested();
-                if (missing.IsEmpty || !missing.Contains(new Key(record.Key), reader.Header.Shards))
-                    merged.Add(record);
-            }
-            return merged;
-        }
-        catch
-        {
-            merged.Dispose();
-            throw;
+            cancellationToken.ThrowIfCancellationRequested();
+            if (!missing.IsEmpty && missing.Contains(new Key(record.Key), reader.Header.Shards))
+                continue;
+            if (record.IsRoot)
+                await merged.AddTreeAsync(record.Key, trees.ReadAsync(record), onChunk).ConfigureAwait(false);
+            else
+                merged.Add(record);
         }
     }
 
@@ -254,18 +266,16 @@ public static class FirecloudBackup
     )
     {
         // Count only the keys that never expire. Any other key may expire before the cluster's key count is checked below.
-        var (nonExpiringCount, position) = (0L, 0L);
+        var (nonExpiringCount, position, bytes) = (0L, 0L, 0L);
         using var reader = new BackupReader(summary.File);
-        var step = new ProgressStep("restore", progress) { GetFraction = () => (double)position / summary.Records };
-        await new RecordLoader(client)
-            .WriteAsync(ReadMissing().ToAsyncEnumerable(), step, cancellationToken)
-            .ConfigureAwait(false);
+        var step = new ProgressStep("restore", progress) { GetFraction = () => (double)bytes / summary.Bytes };
+        var loader = new RecordLoader(client, step, cancellationToken);
+        await loader.WriteAsync(ReadMissing().ToAsyncEnumerable()).ConfigureAwait(false);
         var scan = new RangeScanReader(client);
-        // The replicas' own counts are exact unless writes are in flight or shards are moving.
-        if (
-            await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false) is { IsCurrent: true } totals
-            && totals.Keys >= nonExpiringCount
-        )
+        var totals = await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        // The replicas' own counts are inexact while writes are in flight, and two cells can both count a key that has moved.
+        if (totals.IsCurrent && !cluster.Configuration.Placement.HasOtherCells && totals.Keys >= nonExpiringCount)
             return summary;
         var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };
         await foreach (var record in scan.ReadAsync(withValues: false, cancellationToken).ConfigureAwait(false))
@@ -282,8 +292,9 @@ public static class FirecloudBackup
         {
             foreach (var record in reader.ReadRecords())
             {
-                nonExpiringCount += record.ExpiresAt == 0 ? 1 : 0;
-                if (++position > restored || record.ExpiresAt != 0)
+                nonExpiringCount += record.ExpiresAt == 0 ? record.KeyCount : 0;
+                (position, bytes) = (position + record.KeyCount, bytes + record.Size);
+                if (position > restored || record.ExpiresAt != 0)
                     yield return record;
             }
         }

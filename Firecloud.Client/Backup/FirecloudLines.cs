@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Encodings.Web;
@@ -25,8 +26,9 @@ public static class FirecloudLines
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
     /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has
     /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. A set has "members", and a sorted set
-    /// has "scores", in the same way. Unlike a backup, an export can contain a part
-    /// of a transaction that commits during the call.
+    /// has "scores", in the same way. A list has "elements". A list or a large collection takes one line for up to 1,000
+    /// elements, with their "offset" and the total "count". Unlike a backup, an export can contain a part of a transaction that
+    /// commits during the call.
     /// </summary>
     /// <param name="client">
     /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'
@@ -49,7 +51,7 @@ public static class FirecloudLines
         var scan = new RangeScanReader(client);
         var records = scan.ReadAsync(withValues: true, cancellationToken);
         var step = new ProgressStep("export", progress) { GetFraction = () => scan.Fraction };
-        var count = await WriteAllAsync(records, output, step, cancellationToken).ConfigureAwait(false);
+        var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
         // The client follows a recreated cluster, in which the remaining keys would be missing.
         var after = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         return before.ClusterId == 0 || before.ClusterId == after.ClusterId
@@ -91,11 +93,12 @@ public static class FirecloudLines
                 .CountForProgressAsync(client.Operations, range, progress, cancellationToken)
                 .ConfigureAwait(false);
             var step = new ProgressStep("export", progress) { Total = total };
-            return await WriteAllAsync(records, output, step, cancellationToken).ConfigureAwait(false);
+            return await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
         }
     }
 
     private static async Task<long> WriteAllAsync(
+        FirecloudClient client,
         IAsyncEnumerable<BackupRecord> source,
         Stream output,
         ProgressStep step,
@@ -103,12 +106,12 @@ public static class FirecloudLines
     )
     {
         using var lines = new MemoryStream();
-        await foreach (var record in source.WithCancellation(cancellationToken).ConfigureAwait(false))
+        await foreach (var record in new ChunkReader(client, cancellationToken).ExpandAsync(source).ConfigureAwait(false))
         {
             Write(lines, record);
             if (lines.Length >= OutputBufferBytes)
                 await WriteLinesAsync().ConfigureAwait(false);
-            step.Add(1, record.Size);
+            step.Add(record.KeyCount, record.Size);
         }
         await WriteLinesAsync().ConfigureAwait(false);
         await output.FlushAsync(cancellationToken).ConfigureAwait(false);
@@ -124,6 +127,8 @@ public static class FirecloudLines
     /// <summary>
     /// Imports keys from JSON lines. If a key occurs more than once, the last line wins. If the lines have versions, the import
     /// first raises the cluster's epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret.
+    /// A collection replaces the value of its key atomically after its last line. One of more than about 15 MB also requires the
+    /// members' secret.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="input">
@@ -163,19 +168,22 @@ public static class FirecloudLines
             await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
             {
                 savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
-                check.Add(1, record.Size);
+                check.Add(record.KeyCount, record.Size);
             }
             check.Complete();
             input.Position = start;
         }
-        var hasWritten = false;
+        var (lineCount, bytes) = (0L, 0L);
         try
         {
-            var step = new ProgressStep("import", progress) { Total = check.Records };
-            await new RecordLoader(client).WriteAsync(ReadAndRaiseEpochAsync(), step, cancellationToken).ConfigureAwait(false);
-            return step.Records;
+            var step = new ProgressStep("import", progress)
+            {
+                GetFraction = () => check.Bytes == 0 ? 0 : (double)bytes / check.Bytes,
+            };
+            await new RecordLoader(client, step, cancellationToken).WriteAsync(ReadAndRaiseEpochAsync()).ConfigureAwait(false);
+            return lineCount;
         }
-        catch (FirecloudException e) when (hasWritten && !e.IsOutcomeUnknown)
+        catch (FirecloudException e) when (lineCount > 0 && !e.IsOutcomeUnknown)
         {
             throw new FirecloudOutcomeUnknownException(e.Message);
         }
@@ -191,7 +199,7 @@ public static class FirecloudLines
                 savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
                 if (savedEpoch > 0 && !ignoreVersions)
                     await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
-                hasWritten = true;
+                (lineCount, bytes) = (lineCount + 1, bytes + record.Size);
                 yield return record;
             }
         }
@@ -203,7 +211,17 @@ public static class FirecloudLines
         {
             json.WriteStartObject();
             WriteBytes(json, "key", record.Key);
-            ValueFormat.WriteJsonProperties(json, record.Value, record.ValueKind);
+            if (record.IsChunk)
+            {
+                var type = ValueKinds.ToType(record.ValueKind);
+                ValueFormat.WriteElements(json, type, CollectionValue.Decode(record.Value, type));
+                json.WriteNumber("offset", record.Offset);
+                json.WriteNumber("count", record.Count);
+            }
+            else
+            {
+                ValueFormat.WriteJsonProperties(json, record.Value, record.ValueKind);
+            }
             json.WriteString("version", record.Version.ToString());
             if (record.ExpiresAt != 0)
                 json.WriteNumber(ExpiryName, record.ExpiresAt);
@@ -227,6 +245,7 @@ public static class FirecloudLines
                 value = null;
             var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
             var (kind, declaredKind) = (ValueKind.String, default(ValueKind?));
+            var (offset, count) = (0L, 0L);
             foreach (var property in json.RootElement.EnumerateObject())
             {
                 switch (property.Name)
@@ -246,6 +265,15 @@ public static class FirecloudLines
                     case "scores" or "scoresBase64":
                         value = ReadContent(value, property, kind = ValueKind.SortedSet, lineNumber);
                         break;
+                    case "elements" or "elementsBase64":
+                        value = ReadContent(value, property, kind = ValueKind.List, lineNumber);
+                        break;
+                    case "offset":
+                        offset = ReadElementCount(property, min: 0, lineNumber);
+                        break;
+                    case "count":
+                        count = ReadElementCount(property, min: 1, lineNumber);
+                        break;
                     case "type":
                         declaredKind = ReadType(property.Value, lineNumber);
                         break;
@@ -262,7 +290,8 @@ public static class FirecloudLines
                         throw new ImportLineException(
                             lineNumber,
                             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
-                                + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, {ExpiryName} and {LeaseName}."
+                                + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, elements, "
+                                + $"elementsBase64, offset, count, {ExpiryName} and {LeaseName}."
                         );
                 }
             }
@@ -270,7 +299,7 @@ public static class FirecloudLines
                 throw new ImportLineException(
                     lineNumber,
                     "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
-                        + "a zset requires \"scores\", and a string requires \"value\"."
+                        + "a zset requires \"scores\", a list requires \"elements\", and a string requires \"value\"."
                 );
             var record = new BackupRecord(
                 key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
@@ -286,7 +315,13 @@ public static class FirecloudLines
                 LeaseMs = leaseMs,
                 ValueKind = kind,
             };
-            return declaredKind is null && kind == ValueKind.String ? record.WithInferredType() : record;
+            if (count > 0 ? kind == ValueKind.String : offset > 0)
+                throw new ImportLineException(lineNumber, "\"offset\" requires \"count\", which requires a collection.");
+            return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
+                : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
+                : kind != ValueKind.String ? record with { Value = SortFields(value) }
+                : declaredKind is null ? record.WithInferredType()
+                : record;
         }
         catch (JsonException e)
         {
@@ -301,7 +336,11 @@ public static class FirecloudLines
     )
     {
         // JSON escaping expands one byte to at most six characters, which bounds the length of a valid line.
-        var lines = new LineReader(input, 6 * (cluster.Limits.MaxKeyBytes + cluster.Limits.MaxValueBytes) + 4096);
+        var lines = new LineReader(
+            input,
+            6 * (cluster.Limits.MaxKeyBytes + Math.Max(cluster.Limits.MaxValueBytes, Chunks.MaxBytes)) + 4096
+        );
+        var chunks = new ChunkValidator();
         while (await lines.ReadLineAsync(cancellationToken).ConfigureAwait(false) is { } line)
         {
             // Skip the UTF-8 byte order mark that some Windows editors write at the start of a file.
@@ -309,11 +348,23 @@ public static class FirecloudLines
             if (IsBlank(text.Span))
                 continue;
             var record = Read(text, lines.LineNumber);
-            if (cluster.Limits.Validate(record.Key, record.Value.Length) is { } error)
+            if ((cluster.Limits.Validate(record.Key, Chunks.GetLimitedBytes(record)) ?? chunks.Validate(record)) is { } error)
                 throw new ImportLineException(lines.LineNumber, error);
             yield return record;
         }
+        if (chunks.EndError is { } incomplete)
+            throw new ImportLineException(lines.LineNumber, $"{incomplete} The input may be truncated.");
     }
+
+    private static byte[] SortFields(byte[] fields) =>
+        HashValue.IsWellFormed(fields)
+            ? fields
+            : HashValue.Encode(CollectionValue.Decode(fields, ValueKind.Hash).Select(f => (f.Name.ToArray(), f.Value.ToArray())));
+
+    private static long ReadElementCount(JsonProperty property, int min, long lineNumber) =>
+        property.Value.ValueKind == JsonValueKind.Number && property.Value.TryGetInt64(out var number) && number >= min
+            ? number
+            : throw new ImportLineException(lineNumber, $"\"{property.Name}\" is not an integer of at least {min}.");
 
     private static ValueKind ReadType(JsonElement value, long lineNumber)
     {
@@ -323,7 +374,7 @@ public static class FirecloudLines
             .FirstOrDefault(kind => text == $"\"{ValueKinds.GetName(kind!.Value)}\"")
             ?? throw new ImportLineException(
                 lineNumber,
-                "\"type\" is not a known type. Specify \"string\", \"hash\", \"set\" or \"zset\"."
+                "\"type\" is not a known type. Specify \"string\", \"hash\", \"list\", \"set\" or \"zset\"."
             );
     }
 
@@ -340,11 +391,17 @@ public static class FirecloudLines
                 [
                     .. property.Value.EnumerateObject().Select(f => (Decode(f.Name), Decode(f.Value.GetString()))),
                 ],
-                ValueKind.Set => [.. property.Value.EnumerateArray().Select(m => (Decode(m.GetString()), Array.Empty<byte>()))],
+                ValueKind.Set or ValueKind.List =>
+                [
+                    .. property.Value.EnumerateArray().Select(m => (Decode(m.GetString()), Array.Empty<byte>())),
+                ],
                 _ => [.. property.Value.EnumerateObject().Select(m => (Decode(m.Name), ReadScore(m.Value)))],
             };
+            var output = new ArrayBufferWriter<byte>();
+            foreach (var (name, value) in fields)
+                HashValue.WriteField(output, name, value);
             return fields.Count > 0
-                ? HashValue.Encode(fields)
+                ? output.WrittenSpan.ToArray()
                 : throw new ImportLineException(
                     lineNumber,
                     $"\"{property.Name}\" is empty. Specify at least one field or member."
@@ -356,7 +413,7 @@ public static class FirecloudLines
             var expected = kind switch
             {
                 ValueKind.Hash => $"an object whose names and values are {strings}",
-                ValueKind.Set => $"an array of {strings}",
+                ValueKind.Set or ValueKind.List => $"an array of {strings}",
                 _ => $"an object whose names are {strings} and whose values are numbers, \"inf\" or \"-inf\"",
             };
             throw new ImportLineException(lineNumber, $"\"{property.Name}\" is not {expected}.");

@@ -1,45 +1,230 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using System.Text.Unicode;
 using Firecloud.Client.Bulk;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Writes the records of a restore or an import to a cluster.</summary>
+/// <summary>Writes the records of a restore or an import to a cluster. Each key is replaced atomically.</summary>
 /// <param name="client">A client that is connected to the target cluster.</param>
-internal sealed class RecordLoader(FirecloudClient client)
+/// <param name="step">The step that counts the keys.</param>
+/// <param name="stop">A token that cancels the writes.</param>
+internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, CancellationToken stop)
 {
-    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
+    private const int AttemptTimeoutMs = 10_000;
+
+    // A tree of this size is written while its key is locked, so that it does not pause the garbage collection of a shard.
+    private const int MaxLockedPages = 64;
+
+    // The value is null if the client may not register.
+    private readonly Dictionary<int, BackupRegistration?> _registrationsByShard = [];
+    private ClusterView? _cluster;
 
     /// <summary>Gets a value indicating whether the puts are marked with <see cref="Operation.IsRestore"/>.</summary>
     public bool RestoresCell { get; init; }
 
-    /// <summary>Writes the records and completes the step.</summary>
-    /// <exception cref="FirecloudOutcomeUnknownException">A record could not be written.</exception>
-    public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step, CancellationToken stop)
+    /// <summary>Writes records that have passed a <see cref="ChunkValidator"/>, and completes the step.</summary>
+    /// <exception cref="FirecloudException">A record could not be written.</exception>
+    public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records)
     {
-        var writer = new BulkWriter(puts => client.RunAsync(puts, AttemptTimeout, stop), IsRetried, step);
-        await writer.RunAsync(records.Select(record => (new Key(record.Key), CreatePut(record)))).ConfigureAwait(false);
-        if (writer.Failures is [var (key, failure), ..])
+        try
         {
-            stop.ThrowIfCancellationRequested();
-            var name = Utf8.IsValid(key.Bytes) ? $"\"{Encoding.UTF8.GetString(key.Bytes)}\"" : Convert.ToHexString(key.Bytes);
-            throw new FirecloudOutcomeUnknownException($"The key {name} could not be written: {failure.Message}");
+            await WriteAllAsync(CreatePutsAsync(records), step).ConfigureAwait(false);
+            step.Complete();
         }
-        step.Complete();
-
-        // Retrying after an unknown outcome is safe, because no other client is expected to write these keys.
-        bool IsRetried(OperationResult result) =>
-            result.Reason is not (RefusalCode.BadRequest or RefusalCode.PermissionDenied)
-            && !stop.IsCancellationRequested
-            && client.Operations.IsOpen;
+        finally
+        {
+            var registrations = _registrationsByShard.Values.OfType<BackupRegistration>();
+            await Task.WhenAll(registrations.Select(each => each.DisposeAsync().AsTask())).ConfigureAwait(false);
+        }
     }
 
-    private Operation CreatePut(BackupRecord record) =>
-        record.ToPut() with
+    private static string Quote(ReadOnlySpan<byte> key) =>
+        Utf8.IsValid(key) ? $"\"{Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
+
+    // Returns the entries of each index in order, and completes the index after its last entry.
+    private static async IAsyncEnumerable<TreeEntry> SortAsync(
+        IAsyncEnumerable<byte[]> chunks,
+        ValueKind type,
+        TreeBuilder builder
+    )
+    {
+        using var byName = new EntrySorter();
+        using var byScore = new EntrySorter();
+        await foreach (var chunk in chunks.ConfigureAwait(false))
+        {
+            foreach (var element in CollectionValue.Decode(chunk, type))
+            {
+                if (type == ValueKind.List)
+                    yield return new TreeEntry(default, element.Name);
+                else
+                    byName.Add(new TreeEntry(IndexKeys.ForName(element.Name), CollectionValue.GetField(element, type)));
+            }
+        }
+        foreach (var entry in byName.Read())
+        {
+            yield return entry;
+            if (type == ValueKind.SortedSet)
+                byScore.Add(
+                    new(IndexKeys.ForScore(CollectionValue.ReadScore(entry.Value), entry.Key[IndexKeys.HashBytes..]), default)
+                );
+        }
+        builder.CompleteIndex();
+        if (type != ValueKind.SortedSet)
+            yield break;
+        foreach (var entry in byScore.Read())
+            yield return entry;
+        builder.CompleteIndex();
+    }
+
+    private async Task WriteAllAsync(IAsyncEnumerable<(Key, Operation)> puts, ProgressStep counter)
+    {
+        var writer = new BulkWriter(SendAsync, IsRetried, counter)
+        {
+            GetValueBytes = put => put is RootPut root ? root.ElementBytes : put.Value!.Length,
+        };
+        await writer.RunAsync(puts).ConfigureAwait(false);
+        if (writer.Failures is not [var (key, failure), ..])
+            return;
+        stop.ThrowIfCancellationRequested();
+        var name = Quote(PageKeys.GetCollectionKey(key.Bytes));
+        throw new FirecloudOutcomeUnknownException($"The key {name} could not be written: {failure.Message}");
+    }
+
+    // Retrying after an unknown outcome is safe, because no other client is expected to write these keys.
+    private bool IsRetried(OperationResult result) =>
+        result.Reason is not (RefusalCode.BadRequest or RefusalCode.PermissionDenied)
+        && !stop.IsCancellationRequested
+        && client.Operations.IsOpen;
+
+    private async Task<OperationResult[]> SendAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> writes)
+    {
+        var commits = writes.Select(write => (write.Operation as RootPut)?.CommitAsync?.Invoke()).ToArray();
+        var puts = writes
+            .Where((_, i) => commits[i] is null)
+            .Select(write => (write.Key with { AllowsLock = PageKeys.Contains(write.Key.Bytes) }, write.Operation))
+            .ToList();
+        var sent = await client.RunAsync(puts, TimeSpan.FromMilliseconds(AttemptTimeoutMs), stop).ConfigureAwait(false);
+        var results = new OperationResult[writes.Count];
+        for (var (i, next) = (0, 0); i < results.Length; i++)
+            results[i] = commits[i] is { } commit ? await commit.ConfigureAwait(false) : sent[next++];
+        return results;
+    }
+
+    private async IAsyncEnumerable<(Key, Operation)> CreatePutsAsync(IAsyncEnumerable<BackupRecord> records)
+    {
+        var source = records.GetAsyncEnumerator(CancellationToken.None);
+        await using var disposal = source.ConfigureAwait(false);
+        while (await source.MoveNextAsync().ConfigureAwait(false))
+        {
+            var (record, key) = (source.Current, new Key(source.Current.Key));
+            yield return (
+                key,
+                record.IsChunk ? await BuildAsync(key, source).ConfigureAwait(false) : Mark(record.ToPut(), record)
+            );
+        }
+    }
+
+    // Consumes the chunks of one collection, and stores the pages that are not left to the commit.
+    private async Task<Operation> BuildAsync(Key key, IAsyncEnumerator<BackupRecord> source)
+    {
+        _cluster ??= await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
+        var (first, elementBytes) = (source.Current, 0L);
+        var (builder, restore) = (new TreeBuilder(_cluster.Limits), new TreeRestore(client.Transactions.Context, key));
+        BackupRegistration? registration = null;
+        var put = first.ToPut();
+        var pagePuts = BuildPagesAsync().Select(restore.CreatePagePut).Select(page => (page.Key, Mark(page.Operation, first)));
+        await WriteAllAsync(pagePuts, new ProgressStep("pages", null)).ConfigureAwait(false);
+        var needsCommit = registration is not null || builder.Pages.Count > 0;
+        return new RootPut(Mark(put, first)) { ElementBytes = elementBytes, CommitAsync = needsCommit ? CommitAsync : null };
+
+        async IAsyncEnumerable<byte[]> ReadChunksAsync()
+        {
+            while (true)
+            {
+                elementBytes += source.Current.Value.Length;
+                yield return source.Current.Value;
+                if (source.Current.EndOffset == first.Count)
+                    yield break;
+                stop.ThrowIfCancellationRequested();
+                step.Add(0, 0);
+                Invariant.That(await source.MoveNextAsync().ConfigureAwait(false));
+            }
+        }
+
+        async IAsyncEnumerable<TreePage> BuildPagesAsync()
+        {
+            var entries = SortAsync(ReadChunksAsync(), ValueKinds.ToType(first.ValueKind), builder);
+            await foreach (var entry in entries.ConfigureAwait(false))
+            {
+                builder.Add(entry);
+                if (builder.Bytes <= MaxLockedPages * _cluster.Limits.PageBytes)
+                    continue;
+                if (!RestoresCell)
+                    registration ??= await TryRegisterAsync(key, builder.Bytes).ConfigureAwait(false);
+                while (TakePage() is { } page)
+                    yield return page;
+            }
+            put = put with { Value = builder.EncodeRoot(restore.TreeId) };
+            while (TakePage() is { } page)
+                yield return page;
+        }
+
+        // The pages of a lost cell need no protection, because no collector can read the key before its marked put.
+        TreePage? TakePage() =>
+            (RestoresCell || registration is not null) && builder.Pages.TryDequeue(out var page) ? page : null;
+
+        async Task<OperationResult> CommitAsync()
+        {
+            var priority = client.Transactions.CreatePriority();
+            var phases = registration is null
+                ? restore.CommitWithPages(put, builder.Pages, AttemptTimeoutMs, priority)
+                : restore.CommitRegistered(put, registration.FirstEntry, AttemptTimeoutMs, priority);
+            // A cancelled transaction would leave its lock behind.
+            await client.Transactions.RunAsync(phases, client.Operations.Flow, CancellationToken.None).ConfigureAwait(false);
+            return restore.Result!.Value;
+        }
+    }
+
+    // Returns null if the client may not register, but the pages still fit into one transaction.
+    private async ValueTask<BackupRegistration?> TryRegisterAsync(Key key, long pageBytes)
+    {
+        var (shard, maxBytes) = (key.Shard(_cluster!.Configuration.Shards), _cluster.Limits.MaxTreeWriteBytes);
+        if (!_registrationsByShard.TryGetValue(shard, out var registration))
+        {
+            registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], stop).ConfigureAwait(false);
+            _registrationsByShard[shard] = registration;
+        }
+        return registration is not null || pageBytes <= maxBytes
+            ? registration
+            : throw new FirecloudRefusedException(
+                RefusalReason.PermissionDenied,
+                $"The collection {Quote(key.Span)} was not written, because it exceeds {maxBytes} bytes, which is the limit "
+                    + "without admin rights. Use the members' secret (--secret-file)."
+            );
+    }
+
+    private Operation Mark(Operation put, BackupRecord record) =>
+        put with
         {
             IsBulk = true,
             IsRestore = RestoresCell,
             ExpectedVersion = RestoresCell ? record.Version : default,
         };
+
+    // The commit of a tree takes the position of a put in the batches, which therefore order, limit and retry it too.
+    private sealed record RootPut : Operation
+    {
+        [SetsRequiredMembers]
+        public RootPut(Operation put)
+            : base(put) { }
+
+        public long ElementBytes { get; init; }
+
+        // The function runs instead of the put, unless it is null.
+        public Func<Task<OperationResult>>? CommitAsync { get; init; }
+    }
 }

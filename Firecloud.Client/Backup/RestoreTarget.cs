@@ -9,11 +9,11 @@ namespace Firecloud.Client.Backup;
 internal static class RestoreTarget
 {
     /// <summary>Checks that a cluster contains only unchanged copies of a backup's keys.</summary>
-    /// <param name="stored">The keys of the cluster, in key order.</param>
+    /// <param name="stored">The keys of the cluster in key order, with chunks instead of roots.</param>
     /// <param name="saved">The records of the backup. If they are not in key order, the check can fail needlessly.</param>
     /// <param name="minEpoch">The lowest epoch of a copy that need not be written again.</param>
     /// <param name="step">The step that counts the compared keys.</param>
-    /// <returns>The number of leading records among which all that never expire are already stored.</returns>
+    /// <returns>The number of leading keys among which all that never expire are already stored.</returns>
     /// <exception cref="FirecloudRefusedException">The cluster contains other data.</exception>
     public static async Task<long> CheckAsync(
         IAsyncEnumerable<BackupRecord> stored,
@@ -26,32 +26,44 @@ internal static class RestoreTarget
         var (restored, hasGap, sinceMissing) = (0L, false, 0);
         await foreach (var found in stored.ConfigureAwait(false))
         {
-            for (var order = -1; order < 0; restored += hasGap ? 0 : 1)
+            if (found.Offset > 0 && !(file.MoveNext() && IsCopy(found, file.Current)))
+                throw CreateError();
+            for (var order = -1; order < 0 && found.Offset == 0; restored += hasGap ? 0 : 1)
             {
-                order = file.MoveNext() ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
+                order = MoveToNextKey(file) ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
                 // A restore leaves gaps only among its last writes, so an earlier gap means that a client has deleted a key.
                 if (sinceMissing > 0 || (order < 0 && file.Current.ExpiresAt == 0))
                     sinceMissing++;
                 if (order > 0 || sinceMissing > BulkWriter.MaxWritesInFlight || (order == 0 && !IsCopy(found, file.Current)))
-                {
-                    throw new FirecloudRefusedException(
-                        "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use "
-                            + "--force to overwrite existing keys. --resume completes an interrupted restore if clients have "
-                            + "not changed any key since."
-                    );
-                }
+                    throw CreateError();
                 hasGap |= file.Current.ExpiresAt == 0 && (order < 0 || found.Version.Ballot.Epoch < minEpoch);
             }
-            step.Add(1, found.Size);
+            step.Add(found.KeyCount, found.Size);
         }
         step.Complete();
         return restored;
     }
 
+    private static bool MoveToNextKey(IEnumerator<BackupRecord> file)
+    {
+        while (file.MoveNext())
+        {
+            if (file.Current.Offset == 0)
+                return true;
+        }
+        return false;
+    }
+
+    private static FirecloudRefusedException CreateError() =>
+        new(
+            "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to "
+                + "overwrite existing keys. --resume completes an interrupted restore if clients have not changed any key since."
+        );
+
     // A key that has the saved version is the original, which means that the target is the source cluster.
     private static bool IsCopy(BackupRecord found, BackupRecord saved) =>
         found.Version != saved.Version
-        && (found.ValueKind, found.LeaseMs) == (saved.ValueKind, saved.LeaseMs)
+        && (found.ValueKind, found.LeaseMs, found.Count) == (saved.ValueKind, saved.LeaseMs, saved.Count)
         && (saved.LeaseMs != 0 || found.ExpiresAt == saved.ExpiresAt)
         && found.Value.AsSpan().SequenceEqual(saved.Value);
 }

@@ -52,6 +52,9 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     public TimeProvider Time { get; init; } = TimeProvider.System;
 
+    /// <summary>Gets the function that returns the size of the value that an operation writes, in bytes.</summary>
+    public Func<Operation, long> GetValueBytes { get; init; } = operation => operation.Value?.Length ?? 0;
+
     /// <summary>Gets the writes that failed and are not retried. No batch is sent after the first failure.</summary>
     public List<(StoreKey Key, OperationResult Result)> Failures { get; } = [];
 
@@ -75,7 +78,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
                 await ((Task)read).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 if (!read.IsCompletedSuccessfully || !await read.ConfigureAwait(false))
                     break;
-                _next.Add(source.Current.Key, source.Current.Operation);
+                _next.Add(source.Current.Key, source.Current.Operation, GetValueBytes(source.Current.Operation));
                 if (_next.Cost < _costLimit)
                     continue;
                 while (_inFlight.Count == MaxBatchesInFlight || _inFlight.Any(sent => sent.Batch.Overlaps(_next)))
@@ -173,11 +176,11 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
         public long Cost => Bytes + (Count * WriteOverhead);
 
-        public void Add(Key key, Operation operation)
+        public void Add(Key key, Operation operation, long valueBytes)
         {
             Writes[key] = operation;
             Count++;
-            Bytes += key.Length + (operation.Value?.Length ?? 0);
+            Bytes += key.Length + valueBytes;
         }
 
         public bool Overlaps(Batch other) => Writes.Keys.Any(other.Writes.ContainsKey);

@@ -15,6 +15,7 @@ internal sealed class ProgressStep(string name, IProgress<BulkProgress>? progres
 
     private readonly RateEstimator _recordRate = new();
     private readonly RateEstimator _fractionRate = new();
+    private readonly Lock _lock = new();
     private long _nextReportMs = long.MinValue;
     private double _fraction;
 
@@ -30,11 +31,15 @@ internal sealed class ProgressStep(string name, IProgress<BulkProgress>? progres
 
     public long Bytes { get; private set; }
 
+    /// <summary>Counts keys and bytes, and reports the progress if that is due. This method is thread-safe.</summary>
     public void Add(long records, long bytes)
     {
-        (Records, Bytes) = (Records + records, Bytes + bytes);
-        if (progress is not null && Time.MonotonicMs() >= _nextReportMs)
-            Report(Math.Min(Total > 0 ? (double)Records / Total : GetFraction?.Invoke() ?? 0, MaxEstimatedFraction));
+        lock (_lock)
+        {
+            (Records, Bytes) = (Records + records, Bytes + bytes);
+            if (progress is not null && Time.MonotonicMs() >= _nextReportMs)
+                Report(Math.Min(Total > 0 ? (double)Records / Total : GetFraction?.Invoke() ?? 0, MaxEstimatedFraction));
+        }
     }
 
     /// <summary>Reports that the step is complete, and returns the number of keys.</summary>

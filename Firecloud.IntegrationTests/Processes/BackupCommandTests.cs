@@ -99,7 +99,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
         var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
         Assert.Contains("Line 2: The line is not valid JSON", piped.Errors, StringComparison.Ordinal);
-        Assert.Contains("All preceding lines were imported.", piped.Errors, StringComparison.Ordinal);
+        Assert.Contains("All preceding keys were imported.", piped.Errors, StringComparison.Ordinal);
         Assert.Equal("v", (await client.GetAsync("piped"))!.Text);
         foreach (var key in new[] { "stays", "piped" })
             await client.DeleteAsync(key);

@@ -26,11 +26,14 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     public static bool IsNeededFor(TransactionKey key) =>
         key.HasChanges && (key.Changes.ChangedTree is not null || ValueKinds.IsTree(key.Read.ValueKind));
 
+    /// <summary>Returns the time that the puts of the given pages may take, in milliseconds.</summary>
+    public static long EstimatePutMs(IEnumerable<byte[]> pages) => pages.Sum(p => Math.Max(MinCostBytes, p.Length)) / BytesPerMs;
+
     /// <summary>Returns the phases. Afterwards, either every page is stored or the attempt has failed.</summary>
     public IEnumerable<Phase> Run()
     {
         EncodeRoots();
-        transaction.ReserveLockTime(_pages.Sum(page => Math.Max(MinCostBytes, page.Value.Length)) / BytesPerMs);
+        transaction.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
         if (transaction.HasFailed)
             _pageCounts.Clear();
         while (_pages.Count > 0 && !transaction.HasFailed && !transaction.TryTimeOut())

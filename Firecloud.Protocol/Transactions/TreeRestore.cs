@@ -71,6 +71,9 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
 
     private IEnumerable<Phase> PutPages(Transaction transaction, IEnumerable<TreePage> pages)
     {
+        transaction.ReserveLockTime(PageWriter.EstimatePutMs(pages.Select(page => page.Value)));
+        if (transaction.HasFailed)
+            yield break;
         // A collector may be about to delete the pages of an earlier attempt.
         TreeId = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
         foreach (var round in pages.Select(CreatePagePut).Chunk(PageSet.MaxPagesPerRound))

@@ -28,6 +28,15 @@ public sealed class BackupFileTests : IDisposable
         + "0006F5E19ECCE5EE01B0EA010101630A0100000001010000000201AC020209000000000000000700030D000000A38B2459AE"
         + "20B8DEC6B1ABFEF962030E010A01AC02";
 
+    private const string Format4 =
+        "46495245434C424B04000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
+        + "3A320102D20000004D6D71E6B0CE9F21000161013101AC0202090000000000000005000001620001AC020209000000000000"
+        + "0006F5E19ECCE5EE01B0EA010101630A0100000001010000000201AC02020900000000000000070004027434140200000065"
+        + "3000000000020000006531000000000000000205027435180200000065300200000076300200000065310200000076310000"
+        + "0002060274361402000000653000000000020000006531000000000000000207027437240200000065300800000000000000"
+        + "0000000002000000653108000000000000000000F03F00000002030D000000C36C42810AAB7DE9C6B1ABFEF962077A020A01"
+        + "AC02";
+
     private static readonly BackupHeader Header = new(
         0xC1,
         DateTimeOffset.FromUnixTimeMilliseconds(1_700_000_000_123),
@@ -42,6 +51,11 @@ public sealed class BackupFileTests : IDisposable
     {
         ValueKind = ValueKind.Hash,
     };
+
+    private static readonly BackupRecord[] GoldenTrees =
+    [
+        .. TreeSamples.Kinds.SelectMany(kind => TreeSamples.Create($"t{(int)kind}", kind, 2)),
+    ];
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
@@ -113,8 +127,8 @@ public sealed class BackupFileTests : IDisposable
     public void Verify_reports_why_a_file_cannot_be_read_as_a_backup()
     {
         var newer = File.ReadAllBytes(WriteBackup([]));
-        newer[8] = 4;
-        Assert.Contains("has format 4, but this program reads formats 1 to 3", AssertRejected(newer), StringComparison.Ordinal);
+        newer[8] = 5;
+        Assert.Contains("has format 5, but this program reads formats 1 to 4", AssertRejected(newer), StringComparison.Ordinal);
         Assert.Contains(
             "is not a Firecloud backup",
             AssertRejected("PK and so on, a file of another kind"u8.ToArray()),
@@ -190,15 +204,16 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Theory]
-    [InlineData(Format1, 0, false)]
-    [InlineData(Format2, 30_000, false)]
-    [InlineData(Format3, 30_000, true)]
-    public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs, bool hasHash)
+    [InlineData(Format1, 0, 2)]
+    [InlineData(Format2, 30_000, 2)]
+    [InlineData(Format3, 30_000, 3)]
+    [InlineData(Format4, 30_000, 7)]
+    public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs, int count)
     {
         var file = Path.Combine(_directory, "golden");
         File.WriteAllBytes(file, Convert.FromHexString(hex));
         using var reader = new BackupReader(file);
-        var expected = hasHash ? [.. GoldenRecords(leaseMs), GoldenHash] : GoldenRecords(leaseMs);
+        var expected = GoldenRecords(leaseMs).Append(GoldenHash).Concat(GoldenTrees).Take(count);
         Assert.Equal(expected.Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
         Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
     }
@@ -207,14 +222,32 @@ public sealed class BackupFileTests : IDisposable
     public void Every_backup_format_has_a_golden_file() =>
         Assert.Equal(
             Enumerable.Range(1, (int)BackupFormat.Format),
-            new[] { Format1, Format2, Format3 }.Select(hex =>
+            new[] { Format1, Format2, Format3, Format4 }.Select(hex =>
                 BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8))
             )
         );
 
     [Fact]
     public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
-        Assert.Equal(Format3, Convert.ToHexString(File.ReadAllBytes(WriteBackup([.. GoldenRecords(30_000), GoldenHash]))));
+        Assert.Equal(
+            Format4,
+            Convert.ToHexString(File.ReadAllBytes(WriteBackup([.. GoldenRecords(30_000), GoldenHash, .. GoldenTrees])))
+        );
+
+    [Theory]
+    [InlineData("01", "ends after 2000 of 2001")]
+    [InlineData("02", "ends after 1000 of 2001")]
+    [InlineData("0112", "ends after 2000 of 2001")]
+    [InlineData("0312", "ends after 1000 of 2001")]
+    [InlineData("12", "lacks its first 1000")]
+    [InlineData("4", "more elements than its count")]
+    [InlineData("5", "not a valid zset")]
+    public void Verify_rejects_an_incomplete_or_invalid_collection(string order, string message)
+    {
+        var list = TreeSamples.Create("k", ValueKind.List, 2001).ToArray();
+        list = [.. list, GoldenHash, list[0] with { Count = 999 }, list[0] with { ValueKind = ValueKind.SortedSetTree }];
+        Assert.Contains(message, AssertRejected(File.ReadAllBytes(WriteBackup([.. order.Select(i => list[i - '0'])]))));
+    }
 
     [Theory]
     [InlineData(ValueKind.Hash, "not a valid hash")]
@@ -264,7 +297,8 @@ public sealed class BackupFileTests : IDisposable
     }
 
     private static string FormatRecord(BackupRecord r) =>
-        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs} {r.ValueKind}";
+        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs} {r.ValueKind} "
+        + $"{r.Offset} {r.Count}";
 
     private static List<byte[]> SplitIntoBlocks(byte[] file)
     {

@@ -31,6 +31,13 @@ public class JsonLinesTests
     }
 
     [Fact]
+    public void Write_emits_the_position_of_a_chunk() =>
+        Assert.Equal(
+            """{"key":"k","type":"list","elements":["e1000"],"offset":1000,"count":1001,"version":"none"}""" + "\n",
+            Encoding.UTF8.GetString(TreeSamples.ToLines(TreeSamples.Create("k", ValueKind.List, 1001).Skip(1)).ToArray())
+        );
+
+    [Fact]
     public void Write_and_Read_round_trip_arbitrary_bytes() =>
         Gen.Select(Gen.Byte.Array[1, 30], Gen.Byte.Array[0, 30], Gen.Long[0, long.MaxValue])
             .Sample(
@@ -61,7 +68,12 @@ public class JsonLinesTests
     [InlineData("""{"key":"k","fieldsBase64":{"!":""}}""", "valid Base64 strings")]
     [InlineData("""{"key":"k","value":"v","fields":{"a":"1"}}""", "more than one value")]
     [InlineData("""{"key":"k","type":"hash","value":"v"}""", "The type does not match")]
-    [InlineData("""{"key":"k","type":"list","value":"v"}""", "not a known type")]
+    [InlineData("""{"key":"k","type":"stream","value":"v"}""", "not a known type")]
+    [InlineData("""{"key":"k","type":"list","elements":["b","a","a"]}""", null)]
+    [InlineData("""{"key":"k","type":"list","count":3}""", "The type does not match")]
+    [InlineData("""{"key":"k","elements":["a"],"offset":1}""", "requires \"count\"")]
+    [InlineData("""{"key":"k","elements":["a"],"count":0}""", "not an integer of at least 1")]
+    [InlineData("""{"key":"k","value":"v","count":1}""", "requires a collection")]
     [InlineData("""{"key":"k","type":"set","members":["b","a","a"]}""", null)]
     [InlineData("""{"key":"k","type":"zset","scoresBase64":{"YQ==":1.5,"":"-inf"}}""", null)]
     [InlineData("""{"key":"k","type":"zset","members":["a"]}""", "The type does not match")]

@@ -48,7 +48,7 @@ public sealed class LegacyHashTests(SingleNodeFixture fixture)
     private async Task AssertRestoredAsync(BackupRecord[] records)
     {
         var client = fixture.Remote;
-        await new RecordLoader(client).WriteAsync(records.ToAsyncEnumerable(), new("restore", null), default);
+        await new RecordLoader(client, new("restore", null), default).WriteAsync(records.ToAsyncEnumerable());
         Assert.Equal("""{"a":"1","b":"2"}""", (await client.GetAsync("hash"))!.Text);
         Assert.Equal([255], (await client.HashGetAsync("binary", "a"))!.Value.Bytes);
         var text = (await client.GetAsync("text"))!;

@@ -10,14 +10,15 @@ internal sealed class GroupHarness
 {
     public static readonly Key Key = new("k");
 
-    private readonly TransactionContext _context;
     private ulong _sequence;
 
     public GroupHarness(int maxValueBytes, PageCache? cache = null)
     {
         var (random, limits, map) = (new Random(1), new SizeLimits(100, maxValueBytes), Make.Map(4));
-        _context = new(() => NowMs, () => (ulong)random.NextInt64(), () => limits, () => map) { Pages = cache };
+        Context = new(() => NowMs, () => (ulong)random.NextInt64(), () => limits, () => map) { Pages = cache };
     }
+
+    public TransactionContext Context { get; }
 
     public Dictionary<Key, (byte[]? Value, ValueKind Kind)> Values { get; } = [];
 
@@ -43,7 +44,7 @@ internal sealed class GroupHarness
     public OperationResult[] RunCommands(params IEnumerable<(Key Key, Operation Operation)[]> operations)
     {
         Command[] commands = [.. operations.Select(each => new Command(each))];
-        var group = new CommandGroup(_context, 5000);
+        var group = new CommandGroup(Context, 5000);
         group.Add(new TestPipeline(commands) { SubmittedMs = NowMs });
         foreach (var phase in group.Run(Finish))
         {
@@ -79,7 +80,7 @@ internal sealed class GroupHarness
         while (phases.MoveNext());
     }
 
-    private void Send(Phase phase)
+    public void Send(Phase phase)
     {
         Rounds++;
         phase.Results = [.. phase.Requests.Select(r => Intercept?.Invoke(r.Key, r.Operation) ?? Execute(r.Key, r.Operation))];

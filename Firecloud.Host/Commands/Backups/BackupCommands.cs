@@ -6,6 +6,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Commands.Backups;
 
@@ -98,10 +99,10 @@ internal static class BackupCommands
         var summary = await (
             target == BackupStreams.Name ? BackupStreams.WriteAsync(WriteAsync, cancellationToken) : WriteAsync(target)
         );
-        if (summary.Header.IsPartial)
+        if (DescribeOmissions(summary) is [_, ..] omissions)
         {
             if (target == BackupStreams.Name)
-                Printer.PrintError(DescribeMissing(summary.Header));
+                omissions.ForEach(Printer.PrintError);
             return summary; // The full backups are still needed, and their alert must still fire.
         }
         if (keep is { } count)
@@ -318,7 +319,7 @@ internal static class BackupCommands
                     {
                         var (status, consequence, code) = input.CanSeek
                             ? ("refused", "No keys were written.", ExitCodes.BadInput)
-                            : ("unknown", "All preceding lines were imported.", ExitCodes.Unknown);
+                            : ("unknown", "All preceding keys were imported.", ExitCodes.Unknown);
                         return () =>
                             Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
                     }
@@ -415,15 +416,26 @@ internal static class BackupCommands
         Printer.PrintResult(
             json,
             ExitCodes.Success,
-            summary.Header.IsPartial ? $"{text}\n{DescribeMissing(summary.Header)}" : text,
+            string.Join('\n', DescribeOmissions(summary).Prepend(text)),
             ("file", summary.File),
             ("cluster", summary.Header.ClusterId.ToString("x16", CultureInfo.InvariantCulture)),
             ("begun", FormatTime(summary.Header.Begun)),
             ("ended", FormatTime(summary.Ended)),
             ("keys", summary.Records),
             ("bytes", summary.Bytes),
-            ("missingShards", new JsonArray([.. summary.Header.MissingShards.Select(shard => (JsonNode)shard)]))
+            ("missingShards", new JsonArray([.. summary.Header.MissingShards.Select(shard => (JsonNode)shard)])),
+            ("corruptKeys", new JsonArray([.. summary.CorruptKeys.Select(key => (JsonNode)Escaping.Field(key.Bytes))]))
         );
+
+    private static List<string> DescribeOmissions(BackupSummary summary)
+    {
+        List<string> omissions = summary.Header.IsPartial ? [DescribeMissing(summary.Header)] : [];
+        foreach (var key in summary.CorruptKeys)
+            omissions.Add(
+                $"The backup lacks {Escaping.Word(key.Bytes)}, which was corrupt in the cluster. Delete or replace it."
+            );
+        return omissions;
+    }
 
     private static string DescribeMissing(BackupHeader header)
     {

@@ -65,8 +65,8 @@ internal static class BackupDirectory
                 }
                 if (kept < keep)
                 {
-                    FirecloudBackup.Verify(file, progress: null, cancellationToken);
-                    kept++;
+                    if (FirecloudBackup.Verify(file, progress: null, cancellationToken).CorruptKeys.Count == 0)
+                        kept++;
                 }
                 else
                 {

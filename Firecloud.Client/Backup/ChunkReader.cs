@@ -1,0 +1,173 @@
+using System.Diagnostics;
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Logs;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Reads the trees of a cluster as <see cref="Chunks"/>.</summary>
+/// <remarks>The methods throw <see cref="FirecloudException"/> if a page is unavailable for too long.</remarks>
+/// <param name="client">A client that may read the keys.</param>
+/// <param name="stop">A token that cancels the reads.</param>
+internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop)
+{
+    private const int AttemptTimeoutMs = 10_000;
+    private const int MaxSnapshotAttempts = 4;
+
+    private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>Enumerates the chunks of the tree that has the given root.</summary>
+    /// <exception cref="MalformedBytesException">The tree is corrupt, or garbage collection has deleted a page.</exception>
+    public async IAsyncEnumerable<BackupRecord> ReadAsync(BackupRecord record)
+    {
+        var (root, chunks) = (TreeRoot.Decode(record.ValueKind, record.Value), new Chunks(record));
+        await foreach (var leaf in ReadLeavesAsync(record, root.Id, root.Indexes[0]).ConfigureAwait(false))
+        {
+            foreach (var chunk in chunks.Add(leaf))
+                yield return chunk;
+        }
+    }
+
+    /// <summary>Returns true if all pages of the tree that has the given root exist and are valid.</summary>
+    public async Task<bool> IsCompleteAsync(BackupRecord record)
+    {
+        try
+        {
+            var root = TreeRoot.Decode(record.ValueKind, record.Value);
+            foreach (var index in root.Indexes)
+                await ReadLeavesAsync(record, root.Id, index).LongCountAsync(stop).ConfigureAwait(false);
+            return true;
+        }
+        catch (MalformedBytesException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>
+    /// Replaces each root with the chunks of that or a later state of its key. A tree is read entirely before its first chunk is
+    /// returned, so a slow caller neither loses pages to garbage collection nor delays it.
+    /// </summary>
+    public async IAsyncEnumerable<BackupRecord> ExpandAsync(IAsyncEnumerable<BackupRecord> records)
+    {
+        await foreach (var record in records.WithCancellation(stop).ConfigureAwait(false))
+        {
+            var (state, spool) = record.IsRoot ? await TakeSnapshotAsync(record).ConfigureAwait(false) : (record, null);
+            using (spool)
+            {
+                if (state is { IsRoot: false })
+                    yield return state;
+                var offset = 0L;
+                foreach (var elements in spool?.Read() ?? [])
+                {
+                    var chunk = state! with { Value = elements, Offset = offset, Count = TreeRoot.GetCount(state.Value) };
+                    offset = chunk.EndOffset;
+                    yield return chunk;
+                }
+            }
+        }
+    }
+
+    // Returns the state of the key, which is null if it has been deleted, and for a root also the values of the chunks.
+    private async Task<(BackupRecord? State, Spool? Spool)> TakeSnapshotAsync(BackupRecord root)
+    {
+        var key = new Key(root.Key);
+        BackupRegistration? registration = null;
+        try
+        {
+            for (var attempt = 1; ; attempt++)
+            {
+                if (await TrySpoolAsync(root).ConfigureAwait(false) is { } spool)
+                    return (root, spool);
+                if (attempt == 1)
+                {
+                    var shard = key.Shard(
+                        (await ClusterView.FetchAsync(client, stop).ConfigureAwait(false)).Configuration.Shards
+                    );
+                    registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], stop).ConfigureAwait(false);
+                }
+                var get = new Phase([(key, Operation.Get with { ReturnsExpiry = true })], AttemptTimeoutMs);
+                await SendAsync(get).ConfigureAwait(false);
+                var latest = BackupRecord.From(key, get.Results[0]);
+                if (latest is not { IsRoot: true })
+                    return (latest, null);
+                if (latest.Version == root.Version || attempt == MaxSnapshotAttempts)
+                    throw CreateError(root, isCorrupt: latest.Version == root.Version || registration is not null);
+                root = latest;
+            }
+        }
+        finally
+        {
+            if (registration is not null)
+                await registration.DisposeAsync().ConfigureAwait(false);
+        }
+    }
+
+    private static FirecloudRefusedException CreateError(BackupRecord root, bool isCorrupt) =>
+        new(
+            $"The collection {Escaping.Word(root.Key)} "
+                + (
+                    isCorrupt
+                        ? "is corrupt. Delete the key, or restore it from a backup."
+                        : $"changed too fast to be read in {MaxSnapshotAttempts} attempts. Pause its writers, or use the "
+                            + "members' secret (--secret-file)."
+                )
+        );
+
+    private async Task<Spool?> TrySpoolAsync(BackupRecord root)
+    {
+        var spool = new Spool();
+        try
+        {
+            await foreach (var chunk in ReadAsync(root).ConfigureAwait(false))
+                spool.Write(chunk.Value);
+            return spool;
+        }
+        catch (Exception e)
+        {
+            spool.Dispose();
+            if (e is MalformedBytesException)
+                return null;
+            throw;
+        }
+    }
+
+    private async IAsyncEnumerable<TreeNode> ReadLeavesAsync(BackupRecord record, UInt128 treeId, TreeChild index)
+    {
+        var scan = new TreeScan(new Key(record.Key), treeId, index, AttemptTimeoutMs);
+        using var phases = scan.Run().GetEnumerator();
+        while (true)
+        {
+            var hasPhase = phases.MoveNext();
+            while (scan.Leaves.TryDequeue(out var leaf))
+                yield return leaf;
+            if (!hasPhase)
+                break;
+            await SendAsync(phases.Current).ConfigureAwait(false);
+        }
+        if (scan.Defect is { } defect)
+            throw new MalformedBytesException(defect);
+    }
+
+    // Repeats the failed gets of a phase until all are done.
+    private async Task SendAsync(Phase gets)
+    {
+        gets.Results = new OperationResult[gets.Requests.Count];
+        var pending = Enumerable.Range(0, gets.Requests.Count).ToList();
+        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, stop).ConfigureAwait(false))
+        {
+            var attempt = new Phase(pending.ConvertAll(i => gets.Requests[i]), gets.TimeoutMs);
+            await client.Transactions.RunAsync([attempt], client.Operations.Flow, stop).ConfigureAwait(false);
+            foreach (var (i, result) in pending.Zip(attempt.Results))
+                gets.Results[i] = result;
+            pending.RemoveAll(i => gets.Results[i].Kind == ResultKind.Done);
+            if (pending.Count == 0)
+                return;
+            var failure = gets.Results[pending[0]];
+            if (failure.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > RetryTimeout)
+                throw ResultConverter.GetException(failure, stop)!;
+        }
+    }
+}

@@ -1,0 +1,33 @@
+using Firecloud.Transport.Logs;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Verifies that the chunks of each collection in a file are consecutive and complete.</summary>
+internal sealed class ChunkValidator
+{
+    private BackupRecord? _incomplete;
+    private long _nextOffset;
+
+    /// <summary>Gets the error for a file that ends now, or null if it may end.</summary>
+    public string? EndError =>
+        _incomplete is { } chunk ? $"{Describe(chunk)} ends after {_nextOffset} of {chunk.Count} elements." : null;
+
+    /// <summary>Returns the error for the next record of the file, or null if the record may follow.</summary>
+    public string? Validate(BackupRecord record)
+    {
+        if (_incomplete is { } previous && !Continues(previous, record))
+            return EndError;
+        if (_incomplete is null && record.Offset > 0)
+            return $"{Describe(record)} lacks its first {record.Offset} elements.";
+        _nextOffset = record.EndOffset;
+        _incomplete = _nextOffset < record.Count ? record : null;
+        return _nextOffset > record.Count ? $"{Describe(record)} has more elements than its count of {record.Count}." : null;
+    }
+
+    private static string Describe(BackupRecord chunk) => $"The collection {Escaping.Word(chunk.Key)}";
+
+    private bool Continues(BackupRecord previous, BackupRecord record) =>
+        (record.Offset, record.Count, record.ValueKind, record.Version)
+            == (_nextOffset, previous.Count, previous.ValueKind, previous.Version)
+        && record.Key.AsSpan().SequenceEqual(previous.Key);
+}

@@ -1,0 +1,87 @@
+// Backups and exports store the elements of a tree instead of its pages, so they depend neither on the page format nor on the
+// limits of a cluster. A chunk is a record with consecutive elements, which are encoded like the fields of a hash but not sorted.
+using System.Buffers;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Divides the elements of a tree into chunks. Equal collections have equal chunks, whatever their pages.</summary>
+/// <param name="root">The record of the root.</param>
+internal sealed class Chunks(BackupRecord root)
+{
+    /// <summary>The maximum size of a chunk that has more than one element, in bytes.</summary>
+    public const int MaxBytes = 64 << 10;
+
+    private const int MaxElements = 1000;
+
+    // The upper bound of firecloud.limits.value. A larger element could exceed a block, and make the whole file unreadable.
+    private const int MaxElementBytes = 8 << 20;
+
+    private readonly ArrayBufferWriter<byte> _elements = new();
+    private readonly long _total = TreeRoot.GetCount(root.Value);
+    private long _offset;
+    private int _count;
+
+    /// <summary>Returns true if the bytes are one or more valid elements of the given kind of tree.</summary>
+    public static bool IsWellFormed(ValueKind kind, ReadOnlySpan<byte> elements)
+    {
+        var remainingBytes = elements.Length;
+        for (var fields = new HashFields(elements); fields.MoveNext() && IsValid(kind, fields.Name, fields.Value); )
+            remainingBytes -= fields.Name.Length + fields.Value.Length + HashValue.FieldOverheadBytes;
+        return remainingBytes == 0 && !elements.IsEmpty;
+    }
+
+    /// <summary>Returns the size to which firecloud.limits.value applies. In a chunk, it applies to each element.</summary>
+    public static int GetLimitedBytes(BackupRecord record)
+    {
+        if (!record.IsChunk)
+            return record.Value.Length;
+        var max = 0;
+        for (var fields = new HashFields(record.Value); fields.MoveNext(); )
+            max = Math.Max(max, GetElementBytes(record.ValueKind, fields.Name, fields.Value));
+        return max;
+    }
+
+    /// <summary>Adds the next leaf of the first index, and returns the chunks that it completes.</summary>
+    /// <exception cref="MalformedBytesException">An element is invalid.</exception>
+    public IEnumerable<BackupRecord> Add(TreeNode leaf)
+    {
+        for (var remaining = leaf.Entries; remaining.Count > 0; _count++)
+        {
+            var (name, value) = ToElement(TreeEntry.Read(ref remaining));
+            if (!IsValid(root.ValueKind, name, value))
+                throw new MalformedBytesException("An element does not match the type of the collection.");
+            var bytes = _elements.WrittenCount + name.Count + value.Count + HashValue.FieldOverheadBytes;
+            if (_count == MaxElements || (_count > 0 && bytes > MaxBytes))
+                yield return Take();
+            HashValue.WriteField(_elements, name, value);
+        }
+        if (_offset + _count == _total)
+            yield return Take();
+    }
+
+    private static int GetElementBytes(ValueKind kind, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value) =>
+        name.Length + (kind == ValueKind.HashTree ? value.Length : 0);
+
+    private static bool IsValid(ValueKind kind, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value) =>
+        GetElementBytes(kind, name, value) <= MaxElementBytes
+        && (
+            kind == ValueKind.SortedSetTree
+                ? value.Length == CollectionValue.ScoreBytes && !double.IsNaN(CollectionValue.ReadScore(value))
+                : kind == ValueKind.HashTree || value.IsEmpty
+        );
+
+    private (ArraySegment<byte> Name, ArraySegment<byte> Value) ToElement(TreeEntry entry) =>
+        root.ValueKind == ValueKind.List ? (entry.Value, entry.Key)
+        : entry.Key.Count >= IndexKeys.HashBytes ? (entry.Key[IndexKeys.HashBytes..], entry.Value)
+        : throw new MalformedBytesException("An element has no hash.");
+
+    private BackupRecord Take()
+    {
+        var chunk = root with { Value = _elements.WrittenSpan.ToArray(), Offset = _offset, Count = _total };
+        _elements.ResetWrittenCount();
+        (_offset, _count) = (_offset + _count, 0);
+        return chunk;
+    }
+}

@@ -1,0 +1,79 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Sorts the entries of an index by key in bounded memory, with an external merge sort.</summary>
+/// <param name="maxRunBytes">The memory at which the entries are sorted and moved to a <see cref="Spool"/>, in bytes.</param>
+internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
+{
+    private const int EntryOverheadBytes = 64;
+
+    private readonly List<Item> _items = [];
+    private readonly List<Spool> _runs = [];
+    private long _bytes;
+
+    public void Add(TreeEntry entry)
+    {
+        _items.Add(new Item(entry, _items.Count));
+        _bytes += entry.Key.Count + entry.Value.Count + EntryOverheadBytes;
+        if (_bytes >= maxRunBytes)
+            WriteRun();
+    }
+
+    /// <summary>Returns the last entry that was added for each key, in ascending order. Call this method only once.</summary>
+    public IEnumerable<TreeEntry> Read()
+    {
+        _items.Sort();
+        var last = _items.Select(item => item.Entry);
+        TreeEntry? previous = null;
+        foreach (var entry in _runs.Count == 0 ? last : Merge([.. _runs.Select(ReadRun), last]))
+        {
+            if (previous is not { } other || !other.Key.AsSpan().SequenceEqual(entry.Key))
+                yield return entry;
+            previous = entry;
+        }
+    }
+
+    public void Dispose() => _runs.ForEach(run => run.Dispose());
+
+    private static IEnumerable<TreeEntry> ReadRun(Spool run) =>
+        run.Read().Chunk(2).Select(pair => new TreeEntry(pair[0], pair[1]));
+
+    private static IEnumerable<TreeEntry> Merge(IEnumerable<TreeEntry>[] runs)
+    {
+        var heads = new PriorityQueue<IEnumerator<TreeEntry>, Item>();
+        for (var i = 0; i < runs.Length; i++)
+            Advance(runs[i].GetEnumerator(), i);
+        while (heads.TryDequeue(out var run, out var head))
+        {
+            yield return head.Entry;
+            Advance(run, head.Sequence);
+        }
+
+        void Advance(IEnumerator<TreeEntry> source, int sequence)
+        {
+            if (source.MoveNext())
+                heads.Enqueue(source, new Item(source.Current, sequence));
+        }
+    }
+
+    private void WriteRun()
+    {
+        _items.Sort();
+        _runs.Add(new Spool());
+        foreach (var (entry, _) in _items)
+        {
+            _runs[^1].Write(entry.Key);
+            _runs[^1].Write(entry.Value);
+        }
+        _items.Clear();
+        _bytes = 0;
+    }
+
+    // Among equal keys, the latest entry comes first.
+    private readonly record struct Item(TreeEntry Entry, int Sequence) : IComparable<Item>
+    {
+        public int CompareTo(Item other) =>
+            Entry.Key.AsSpan().SequenceCompareTo(other.Entry.Key) is not 0 and var order ? order : other.Sequence - Sequence;
+    }
+}

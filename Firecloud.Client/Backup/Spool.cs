@@ -1,0 +1,76 @@
+namespace Firecloud.Client.Backup;
+
+/// <summary>A sequence of byte arrays that is written once and then read once. A long one is kept in a temporary file.</summary>
+/// <remarks>The methods throw <see cref="FirecloudRefusedException"/> if that file cannot be written.</remarks>
+internal sealed class Spool : IDisposable
+{
+    private const int MaxMemoryBytes = 1 << 20;
+
+    private Stream _stream = new MemoryStream();
+    private long _count;
+
+    public void Write(ReadOnlySpan<byte> item)
+    {
+        Span<byte> length = stackalloc byte[sizeof(int)];
+        _ = BitConverter.TryWriteBytes(length, item.Length);
+        try
+        {
+            if (_stream is MemoryStream memory && memory.Length + item.Length > MaxMemoryBytes)
+                memory.WriteTo(_stream = CreateFile());
+            _stream.Write(length);
+            _stream.Write(item);
+            _count++;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw CreateError(e);
+        }
+    }
+
+    public IEnumerable<byte[]> Read()
+    {
+        try
+        {
+            _stream.Position = 0;
+        }
+        catch (IOException e)
+        {
+            throw CreateError(e);
+        }
+        for (var length = new byte[sizeof(int)]; _count > 0; _count--)
+        {
+            _stream.ReadExactly(length);
+            var item = new byte[BitConverter.ToInt32(length)];
+            _stream.ReadExactly(item);
+            yield return item;
+        }
+    }
+
+    public void Dispose()
+    {
+        try
+        {
+            _stream.Dispose();
+        }
+        catch (IOException)
+        {
+            // The buffered data is no longer needed.
+        }
+    }
+
+    // Only the user can open the file. It loses its name immediately, so that a killed process leaves no data behind.
+    private static FileStream CreateFile()
+    {
+        var path = Path.GetTempFileName();
+        var file = new FileStream(path, FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, 1 << 16);
+        File.Delete(path);
+        return file;
+    }
+
+    private static FirecloudRefusedException CreateError(Exception cause) =>
+        new(
+            $"A large collection cannot be buffered in {Path.GetTempPath()}: {cause.Message} "
+                + "Set TMPDIR to a writable directory with enough space.",
+            cause
+        );
+}

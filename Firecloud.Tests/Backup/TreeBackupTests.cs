@@ -1,0 +1,195 @@
+// Tests backup, restore, export and import of lists and large collections in a running cluster.
+using System.IO.Pipelines;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Backup.TreeSamples;
+
+namespace Firecloud.Tests.Backup;
+
+public sealed class TreeBackupTests : IDisposable
+{
+    // With small pages, these trees fit into the root, are written under the lock, and need a registration.
+    private static readonly int[] Counts = [2, 150, 2100];
+
+    private static readonly BackupRecord[] Samples =
+    [
+        .. Kinds.SelectMany(kind => Counts.SelectMany(count => Create($"{kind}{count}", kind, count))),
+        .. Create("expiring", ValueKind.List, 150).Select(chunk => chunk with { ExpiresAt = 4_102_444_800_123 }),
+        .. Create("sliding", ValueKind.List, 150).Select(chunk => chunk with { LeaseMs = 3_600_000 }),
+    ];
+
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Fact]
+    public async Task Restore_rebuilds_trees_for_other_limits_and_resumes_only_if_their_elements_are_unchanged()
+    {
+        await using var source = await InProcessCluster.StartAsync([1]);
+        await using var target = await InProcessCluster.StartAsync([1], SmallPages);
+        await using var saver = await ConnectAsync(source);
+        await using var client = await ConnectAsync(target);
+        await ImportAsync(saver, [.. Samples, .. Create("expired", ValueKind.List, 4000).Select(c => c with { ExpiresAt = 1 })]);
+        var file = (await FirecloudBackup.BackupAsync(saver, _directory)).File;
+
+        Assert.Equal(14, (await FirecloudBackup.RestoreAsync(client, file, ignoreVersions: true)).Records);
+        AssertEqual(Samples, await ExportAsync(client));
+
+        var kept = await GetRootAsync(client, "List2100");
+        await client.DeleteAsync("SetTree2100");
+        await FirecloudBackup.RestoreAsync(client, file, ignoreVersions: true, resume: true);
+        AssertEqual(Samples, await ExportAsync(client));
+        Assert.Equal(kept.Version, (await GetRootAsync(client, "List2100")).Version);
+
+        var changed = Create("List2100", ValueKind.List, 2100).ToArray();
+        changed[^1].Value[HashValue.LengthBytes]++;
+        await ImportAsync(client, changed);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file, resume: true));
+        await FirecloudBackup.RestoreAsync(client, file, force: true, ignoreVersions: true);
+        AssertEqual(Samples, await ExportAsync(client));
+        Assert.NotEqual(kept.Value, (await GetRootAsync(client, "List2100")).Value);
+    }
+
+    [Fact]
+    public async Task Import_is_repeatable_and_leaves_a_key_unchanged_if_its_lines_are_truncated()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], SmallPages);
+        await using var client = await ConnectAsync(cluster);
+        var list = Create("k", ValueKind.List, 2100).ToArray();
+        await ImportAsync(client, [.. list, .. Create("k", ValueKind.SetTree, 150), .. list]);
+
+        var pipe = PipeReader.Create(ToLines(Create("k", ValueKind.List, 3001).SkipLast(1))).AsStream();
+        var error = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, pipe));
+
+        Assert.Contains("ends after 3000 of 3001 elements", error.Message);
+        AssertEqual(list, await ExportAsync(client));
+        var backups = client.Transactions.Context.GetBackupList(new Key("k"));
+        Assert.Null((await client.RunAsync(backups.Bytes, Operation.Get, null, default)).Value);
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Export_reads_a_key_again_if_its_pages_were_collected_and_only_a_large_import_needs_an_admin(bool isAdmin)
+    {
+        var settings = $$"""
+            {{SmallPages}}
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
+            firecloud.security.users = ["app - write k"]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        await using var client = await ConnectAsync(cluster, secret: isAdmin ? TestSecrets.Members : TestSecrets.Clients);
+        await ImportAsync(client, Create("k", ValueKind.List, 2100));
+        BackupRecord[] stale = [await GetRootAsync(client, "k")];
+        await DeletePageAsync(client, stale[0]);
+        var export = new ChunkReader(client, default).ExpandAsync(stale.ToAsyncEnumerable());
+
+        await ImportAsync(client, Create("k", ValueKind.SetTree, 150));
+        AssertEqual(Create("k", ValueKind.SetTree, 150), await export.ToArrayAsync());
+        await client.DeleteAsync("k");
+        Assert.Empty(await export.ToArrayAsync());
+
+        var element = Create("k", ValueKind.List, 1).Single() with
+        {
+            Value = HashValue.Encode([(new byte[512], [])]),
+            Count = 1100,
+        };
+        var import = ImportAsync(client, Enumerable.Range(0, 1100).Select(i => element with { Offset = i }));
+        if (!isAdmin)
+        {
+            Assert.Contains("--secret-file", (await Assert.ThrowsAnyAsync<FirecloudException>(() => import)).Message);
+            Assert.Null(await client.GetAsync("k"));
+            return;
+        }
+        await import;
+        Assert.InRange((await ExportAsync(client)).Max(chunk => chunk.Value.Length), Chunks.MaxBytes / 2, Chunks.MaxBytes);
+    }
+
+    [Fact]
+    public async Task Backup_lists_a_corrupt_tree_and_saves_the_other_keys()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = await ConnectAsync(cluster);
+        BackupRecord[] intact = [.. Create("a", ValueKind.List, 2), .. Create("c", ValueKind.List, 2)];
+        await ImportAsync(client, [.. intact, .. Create("b", ValueKind.List, 40_000)]);
+        await DeletePageAsync(client, await GetRootAsync(client, "b"));
+
+        using var reader = new BackupReader((await FirecloudBackup.BackupAsync(client, _directory)).File);
+
+        AssertEqual(intact, reader.ReadRecords());
+        Assert.Equal("b", Assert.Single(reader.Summary!.CorruptKeys).Text);
+        Assert.Null((await client.RunAsync(LastBackup.Key.Bytes, Operation.Get, null, default)).Value);
+        Assert.Contains("b is corrupt", (await Assert.ThrowsAsync<FirecloudRefusedException>(() => ExportAsync(client))).Message);
+    }
+
+    [Fact]
+    public async Task Trees_survive_the_recovery_of_every_member_and_a_move_of_their_shards()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], $"{SmallPages}\n{TestCells.FastMoves}", spares: 5);
+        await using var client = await ConnectAsync(cluster);
+        await ImportAsync(client, Samples);
+        for (var node = 0; node < 3; node++)
+        {
+            await cluster.CrashAsync(node);
+            cluster.StartNode(node);
+            await cluster.UntilAsync(node, status => status.State == "voting");
+        }
+        await cluster.AddCellAsync(1);
+        await cluster.BalanceAsync();
+
+        Assert.Contains(Samples, chunk => chunk.Offset > 0 && cluster.GetMap().Locate(new Key(chunk.Key)).Cell == 1);
+        AssertEqual(Samples, await ExportAsync(client));
+    }
+
+    [Fact]
+    public async Task Restore_of_a_lost_source_replaces_only_the_trees_of_which_the_target_lacks_a_page()
+    {
+        var settings = $"{SmallPages}\nfirecloud.advanced.coordinator.tombstone-purge-delay = 10 m";
+        await using var cluster = await InProcessCluster.StartAsync([1], settings, spares: 7);
+        await cluster.AddCellAsync(1);
+        await cluster.StartMoveAsync(ShardBalance.Plan(cluster.GetMap(), _ => true)[0]);
+        await using var client = await ConnectAsync(cluster, node: 5);
+        var (lost, moved) = (GetKeys(cell: 0), GetKeys(cell: 1));
+        var (intact, damaged, unsaved, uncopied) = (moved[0], moved[1], moved[2], moved[3]);
+        await ImportAsync(client, CreateSets(50, intact, damaged, unsaved));
+        await DeletePageAsync(client, await GetRootAsync(client, damaged));
+        await DeletePageAsync(client, await GetRootAsync(client, unsaved));
+        using var writer = new BackupWriter(_directory);
+        writer.WriteHeader(new BackupHeader(cluster.GetMap().ClusterId, DateTimeOffset.UtcNow, 1, 256, [("a:1", 1)]));
+        CreateSets(300, lost[0], intact, damaged, uncopied).ForEach(writer.Add);
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0);
+
+        var summary = await new CellRestore(client, 0).RunAsync(
+            writer.Complete(DateTimeOffset.UtcNow, default).File,
+            null,
+            default
+        );
+
+        Assert.Equal(unsaved, Assert.Single(summary.CorruptKeys).Text);
+        await client.DeleteAsync(unsaved);
+        AssertEqual([.. CreateSets(50, intact), .. CreateSets(300, lost[0], damaged, uncopied)], await ExportAsync(client));
+
+        string[] GetKeys(int cell) =>
+            [
+                .. Enumerable
+                    .Range(0, 200)
+                    .Select(i => $"k{i}")
+                    .Where(k => cluster.GetMap().Locate(new Key(k)).Cell == cell)
+                    .Take(4),
+            ];
+
+        static List<BackupRecord> CreateSets(int count, params string[] keys) =>
+            [.. keys.SelectMany(key => Create(key, ValueKind.SortedSetTree, count))];
+    }
+
+    private static Task<FirecloudClient> ConnectAsync(InProcessCluster cluster, int node = 0, string? secret = null) =>
+        FirecloudClient.ConnectAsync(
+            [cluster.GetEndpoint(node)],
+            new() { Secret = secret, OperationTimeout = TimeSpan.FromSeconds(30) }
+        );
+}
