@@ -47,7 +47,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("SETRANGE @ 2000000 x")]
     [InlineData("SETBIT @ 4000000000 1")]
     [InlineData("MEMORY STATS")]
-    [InlineData("LPUSH @ x")]
+    [InlineData("XADD @ x")]
     [InlineData("NOSUCH")]
     public async Task Error_of_only_Firecloud_is_recognized_and_stops_a_script(string commands)
     {

@@ -1,3 +1,5 @@
+using System.Globalization;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -5,26 +7,31 @@ using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>
-/// Provides the handlers that the commands for sets and sorted sets share. The key's owner applies a write (see
-/// <see cref="CollectionEdit"/>), and a read fetches the entire collection.
-/// </summary>
+/// <summary>Provides the handlers that the commands for hashes, lists, sets and sorted sets share.</summary>
 internal static class CollectionCommands
 {
     public const CommandFlags Reads = CommandFlags.ReadOnly;
     public const CommandFlags Writes = CommandFlags.Write;
     public const CommandFlags Fast = CommandFlags.Fast;
 
-    public const string NegativeCount = "ERR value is out of range, must be positive";
+    /// <summary>The maximum number of elements that a command sorts or combines, which it does in one step.</summary>
+    public const int MaxSortedElements = 500_000;
+
     public const string NoKeys = "ERR numkeys should be greater than 0";
 
-    public const string NameOrderDifference = "Members are returned in bytewise order.";
-    public const string RandomDifference =
-        "With a negative count, the returned members together must fit into `limits.value`, like the members of a stored collection.";
-    public const string PopDifference =
-        "If an internal retry finds that the key has been written since the members were removed, the command returns `UNKNOWN` instead of the members. It never removes members twice.";
+    public const string OrderDifference = "The order of the elements is unspecified, and is not the order of insertion.";
+    public const string RandomDifference = "With a negative count, the returned elements together must fit into `limits.value`.";
+    public const string SizeDifference =
+        "Each element is limited by `limits.value` (1 MiB by default). See [Collections](redis-protocol.md#collections).";
 
-    /// <summary>Defines a command on one key. As in Redis, the name of a command for sorted sets starts with Z.</summary>
+    // The number of matching steps that a scan may take per byte of its elements. An ordinary pattern takes at most 3.
+    private const long MatchStepsPerByte = 6;
+    private const long MinMatchSteps = 1 << 20;
+    private const long DefaultScanCount = 10;
+
+    private static readonly CollectionQuery AllElements = new();
+
+    /// <summary>Defines a command on one key. As in Redis, its first letter other than B (blocking) indicates the type.</summary>
     public static CommandSpec Define(
         string name,
         int arity,
@@ -38,7 +45,13 @@ internal static class CollectionCommands
         new(name, arity, flags)
         {
             Syntax = syntax,
-            Group = name[0] == 'Z' ? "sorted-set" : "set",
+            Group = name.TrimStart('B')[0] switch
+            {
+                'H' => "hash",
+                'S' => "set",
+                'Z' => "sorted-set",
+                _ => "list",
+            },
             Since = since,
             Keys = KeyPositions.One,
             Summary = summary,
@@ -46,25 +59,40 @@ internal static class CollectionCommands
             Plan = plan,
         };
 
-    /// <summary>Defines SSCAN or ZSCAN.</summary>
-    public static CommandSpec DefineScan(string name, string content) =>
+    /// <summary>Defines HSCAN, SSCAN or ZSCAN.</summary>
+    public static CommandSpec DefineScan(string name, string content, string options = "") =>
         Define(
             name,
             -3,
             Reads,
             "2.8.0",
-            "key cursor [MATCH pattern] [COUNT count]",
-            $"Returns the {content}. One call returns all matching members, so the returned cursor is always 0.",
-            HashCommands.Scan,
-            NameOrderDifference
+            $"key cursor [MATCH pattern] [COUNT count]{options}",
+            $"Returns a cursor and the next {content}. Start with the cursor 0, and continue at any node until it is 0 again.",
+            Scan,
+            OrderDifference
         ) with
         {
             IsExpensive = true,
         };
 
-    /// <summary>Reads the collection. The response receives null if the key does not exist.</summary>
-    public static ResponseWriter Read(CommandCall call, Action<RespWriter, byte[]?> respond) =>
-        Run(call, Operation.Get, (writer, get) => respond(writer, get.Result.Value));
+    /// <summary>Returns false if an argument is the first word, true if it is the second, and null otherwise.</summary>
+    public static bool? ParseChoice(CommandCall call, int index, string first, string second) =>
+        call.Is(index, first) ? false
+        : call.Is(index, second) ? true
+        : null;
+
+    public static ArraySegment<CollectionMember> SelectAll(Collection collection) => collection.Select(AllElements);
+
+    /// <summary>Reads the collection in the command's first key, which is empty if the key does not exist.</summary>
+    /// <param name="call">The command.</param>
+    /// <param name="read">Computes the result. It runs again after missing pages, and must then select the same elements.</param>
+    /// <param name="respond">Writes the result.</param>
+    public static ResponseWriter Read<T>(CommandCall call, Func<Collection, T> read, Action<RespWriter, T> respond)
+    {
+        T result = default!;
+        var operation = CollectionOperation.Read(call.Spec.RequiredKind, collection => result = read(collection));
+        return Run(call, operation, (writer, _) => respond(writer, result));
+    }
 
     /// <summary>Runs an operation on the command's first key, and writes either its error or the given response.</summary>
     public static ResponseWriter Run(CommandCall call, Operation operation, Action<RespWriter, RespRequest> respond)
@@ -72,127 +100,199 @@ internal static class CollectionCommands
         var request = call.Submit(call[1], operation);
         return writer =>
         {
-            if (GetError(call, request) is { } error)
+            if (request.Error is { } error)
                 writer.Error(error);
             else
                 respond(writer, request);
         };
     }
 
-    /// <summary>Returns the error of a completed operation on a collection, or null if there is none.</summary>
-    public static string? GetError(CommandCall call, RespRequest request) =>
-        request.Error ?? (request.Result.Outcome == Outcome.TooLarge ? ValueTooLong(call) : null);
-
-    /// <summary>Runs an edit and responds with the number of members that it has changed.</summary>
+    /// <summary>Runs an edit and responds with the number of elements that it has changed.</summary>
     public static ResponseWriter Edit(CommandCall call, Operation edit) =>
         Run(call, edit, (writer, request) => writer.Integer(request.Applied ? request.Result.Number : 0));
+
+    /// <summary>Replaces a key with computed elements, or deletes it if there are none, and responds with their number.</summary>
+    /// <param name="call">The command, which has already submitted the reads of its inputs.</param>
+    /// <param name="key">The destination.</param>
+    /// <param name="type">The type of the new collection.</param>
+    /// <param name="getResult">Returns the error of the inputs, or the elements.</param>
+    public static ResponseWriter Store(
+        CommandCall call,
+        byte[] key,
+        ValueKind type,
+        Func<(string? Error, ArraySegment<CollectionMember> Members)> getResult
+    )
+    {
+        call.SubmitDependent(key, () => getResult() is (null, var members) ? CollectionOperation.Replace(type, members) : null);
+        return Respond(getResult, (writer, members) => writer.Integer(members.Count));
+    }
+
+    /// <summary>Writes either the error of a computation or its elements.</summary>
+    public static ResponseWriter Respond(
+        Func<(string? Error, ArraySegment<CollectionMember> Members)> getResult,
+        Action<RespWriter, ArraySegment<CollectionMember>> respond
+    ) =>
+        writer =>
+        {
+            var (error, members) = getResult();
+            if (error is not null)
+                writer.Error(error);
+            else
+                respond(writer, members);
+        };
 
     /// <summary>Handles SREM and ZREM.</summary>
     public static ResponseWriter Remove(CommandCall call) =>
         Edit(call, CollectionEdit.Remove(call.Spec.RequiredKind!.Value, call.Arguments.Skip(2)));
 
-    /// <summary>Handles SCARD and ZCARD.</summary>
+    /// <summary>Handles HLEN, LLEN, SCARD and ZCARD.</summary>
     public static ResponseWriter Count(CommandCall call) =>
-        Read(call, (writer, value) => writer.Integer(HashValue.CountFields(value)));
+        Read(call, collection => collection.Count, (writer, count) => writer.Integer(count));
 
-    /// <summary>
-    /// Looks up the members that follow the key. A command that accepts several members responds with an array.
-    /// </summary>
+    /// <summary>Looks up the names that follow the key. A command that accepts several names responds with an array.</summary>
     /// <param name="call">The command.</param>
-    /// <param name="respond">Writes the response for one member, given its score or null if it does not exist.</param>
-    public static ResponseWriter LookUp(CommandCall call, Action<RespWriter, double?> respond) => Read(call, (writer, value) =>
-        {
-            var scores = new double?[call.Count];
-            var fields = new HashFields(value);
-            foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
-                scores[i] = fields.Find(call[i]) ? CollectionValue.ReadScore(fields.Value) : null;
-            if (call.Spec.Arity < 0)
-                writer.Array(call.Count - 2);
-            foreach (var score in scores.AsSpan(2))
-                respond(writer, score);
-        });
+    /// <param name="respond">Writes the response for one element, which is null if it does not exist.</param>
+    public static ResponseWriter LookUp(CommandCall call, Action<RespWriter, CollectionMember?> respond) =>
+        call.Spec.Arity > 0
+            ? Read(call, collection => collection.Find(call[2]), respond)
+            : Read(
+                call,
+                collection => collection.Find(call.Arguments[2..]),
+                (writer, found) =>
+                {
+                    // Repeated fields can make the response much larger than the hash.
+                    var (bytes, maxBytes) = (found.Sum(member => member?.Value.Count ?? 0L), call.Server.Settings.MaxOutputBytes);
+                    if (bytes <= maxBytes)
+                        writer.StreamArray(found.Length, i => respond(writer, found[i]));
+                    else
+                        writer.Error(
+                            $"ERR {call.Spec.Name} would return {bytes} bytes, but the limit is {maxBytes} "
+                                + $"(firecloud.advanced.resp.max-output). Request fewer fields of '{RespErrors.Excerpt(call[1])}'."
+                        );
+                }
+            );
 
-    /// <summary>Handles SPOP, ZPOPMIN and ZPOPMAX, which remove the first members in the given order.</summary>
-    public static ResponseWriter Pop(CommandCall call, CollectionOrder order)
-    {
-        var count = 1L;
-        if (call.Count > 3)
-            return Fail(RespErrors.Syntax);
-        if (call.Count == 3 && (!call.TryGetInteger(2, out count) || count < 0))
-            return Fail(NegativeCount);
-        return Run(call, CreatePop(call, order, count), (writer, pop) =>
-        {
-            if (GetPopped(pop, order) is not { } members)
-                writer.Error(RespErrors.ResultUnavailable);
-            else if (call.Spec.RequiredKind == ValueKind.SortedSet)
-                CollectionResponses.WriteArray(writer, members, withScores: true, asPairs: call.Count == 3 ? null : false);
-            else if (call.Count == 3)
-                CollectionResponses.WriteSet(writer, members);
-            else
-                writer.Bulk(members.Count == 0 ? null : members[0].Name.ToArray());
-        });
-    }
+    /// <summary>Handles SISMEMBER, SMISMEMBER and HEXISTS.</summary>
+    public static ResponseWriter Contains(CommandCall call) => LookUp(call, (writer, member) => writer.Flag(member is not null));
 
-    /// <summary>Creates an operation that removes and returns the first members in the given order.</summary>
-    public static Operation CreatePop(CommandCall call, CollectionOrder order, long count) =>
-        CollectionEdit.Remove(call.Spec.RequiredKind!.Value, CreateQuery(order, count)) with
-        {
-            ReturnsOld = true,
-        };
-
-    /// <summary>Returns the members that a pop has removed, or null if a retry has lost them.</summary>
-    public static ArraySegment<CollectionMember>? GetPopped(RespRequest pop, CollectionOrder order) =>
-        pop is { Applied: true, Result.ValueKnown: false }
-            ? default(ArraySegment<CollectionMember>?)
-            : new CollectionQuery { Order = order }.Select(pop.Applied ? pop.Result.Value : null);
-
-    /// <summary>Handles SRANDMEMBER and ZRANDMEMBER.</summary>
+    /// <summary>Handles HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.</summary>
     public static ResponseWriter Sample(CommandCall call)
     {
-        var (count, kind) = (1L, call.Spec.RequiredKind);
-        var withScores = kind == ValueKind.SortedSet && call.Count == 4 && call.Is(3, "WITHSCORES");
-        if (call.Count > 3 && !withScores)
+        var (count, type, maxBytes) = (1L, call.Spec.RequiredKind!.Value, call.Server.Node.Limits.MaxValueBytes);
+        var shown = call.Count == 4 && call.Is(3, type == ValueKind.Hash ? "WITHVALUES" : "WITHSCORES") ? type : ValueKind.Set;
+        if (call.Count > 3 && shown == ValueKind.Set)
             return Fail(RespErrors.Syntax);
         if (call.Count > 2 && !call.TryGetInteger(2, out count))
             return Fail(RespErrors.NotAnInteger);
-        var query = CreateQuery(CollectionOrder.Shuffled, count);
-        return Read(call, (writer, value) =>
+        var query = new CollectionQuery { Order = CollectionOrder.Shuffled, Seed = Random.Shared.Next() }.Take(0, count);
+        if (count >= 0)
+            return Read(call, collection => collection.Select(query), call.Count == 2 ? CollectionResponses.WriteFirst : Write);
+        // One further pick proves that the count exceeds the limit.
+        var pickCount = (int)-Math.Max(count, -1 - (maxBytes / HashValue.FieldOverheadBytes));
+        // Only the size of the elements that are read is reserved, so their repeats are not kept in memory.
+        return Read(call, ReadCandidates, (writer, read) =>
         {
-            var members = query.Select(value);
-            if (call.Count == 2)
-                writer.Bulk(members.Count == 0 ? null : members[0].Name.ToArray());
-            else if (count >= 0 || members.Count == 0)
-                CollectionResponses.WriteArray(writer, members, withScores);
-            else
-                WriteWithRepeats(writer, call, members, count, withScores);
+            var (members, areDrawn) = read;
+            var picks = areDrawn ? members : Array.ConvertAll(Draw(members.Count), at => members[(int)at]);
+            if (picks.Sum(pick => GetSize(pick, shown)) > maxBytes)
+            {
+                writer.Error(
+                    $"ERR {call.Spec.Name} with the count {count} would return more than {maxBytes} bytes "
+                        + $"(firecloud.limits.value). Request fewer members of '{RespErrors.Excerpt(call[1])}'."
+                );
+                return;
+            }
+            Write(writer, picks);
+            writer.WritePending(long.MaxValue);
         });
+
+        void Write(RespWriter writer, ArraySegment<CollectionMember> members) =>
+            CollectionResponses.WriteArray(writer, members, shown);
+
+        (ArraySegment<CollectionMember> Members, bool AreDrawn) ReadCandidates(Collection collection) =>
+            collection.Count > pickCount ? (collection.GetAt(Draw(collection.Count)), true) : (SelectAll(collection), false);
+
+        long[] Draw(long size)
+        {
+            var random = new Random((int)query.Seed);
+            return [.. Enumerable.Range(0, size == 0 ? 0 : pickCount).Select(_ => random.NextInt64(size))];
+        }
     }
 
-    private static CollectionQuery CreateQuery(CollectionOrder order, long count) =>
-        new CollectionQuery { Order = order, Seed = order == CollectionOrder.Shuffled ? Random.Shared.NextInt64() : 0 }.Take(
-            0,
-            count
-        );
+    private static long GetSize(CollectionMember member, ValueKind type) =>
+        HashValue.FieldOverheadBytes + member.Name.Count + CollectionValue.GetField(member, type).Count;
 
-    private static void WriteWithRepeats(
+    private static ResponseWriter Scan(CommandCall call)
+    {
+        // Redis parses the cursor with strtoul, which also accepts an empty string and a negative number.
+        var isSigned = long.TryParse(call[2], out var signed);
+        if (!ulong.TryParse(call[2], out var cursor))
+            cursor = unchecked((ulong)signed);
+        if (cursor == 0 && !isSigned && call[2].Length > 0)
+            return Fail("ERR invalid cursor");
+        var kind = call.Spec.RequiredKind!.Value;
+        var (pattern, includeValues, count, next) = (default(byte[]), kind != ValueKind.Set, DefaultScanCount, 0UL);
+        for (var i = 3; i < call.Count; i++)
+        {
+            if (kind == ValueKind.Hash && call.Is(i, "NOVALUES"))
+            {
+                includeValues = false;
+            }
+            else if (call.Is(i, "MATCH") && i + 1 < call.Count)
+            {
+                pattern = call[++i];
+            }
+            else if (call.Is(i, "COUNT") && i + 1 < call.Count)
+            {
+                if (!call.TryGetInteger(++i, out count))
+                    return Fail(RespErrors.NotAnInteger);
+                if (count < 1)
+                    return Fail(RespErrors.Syntax);
+            }
+            else
+            {
+                return Fail(RespErrors.Syntax);
+            }
+        }
+        if (Glob.Validate(pattern) is { } invalid)
+            return Fail(invalid);
+        return Read(
+            call,
+            collection => collection.Scan(cursor, count, out next),
+            (writer, members) => WriteScan(writer, next, members, pattern, includeValues ? kind : ValueKind.Set)
+        );
+    }
+
+    private static void WriteScan(
         RespWriter writer,
-        CommandCall call,
+        ulong next,
         ArraySegment<CollectionMember> members,
-        long negativeCount,
-        bool withScores
+        byte[]? pattern,
+        ValueKind shown
     )
     {
-        var (picks, bytes, maxBytes) = (new List<CollectionMember>(), 0L, call.Server.Node.Limits.MaxValueBytes);
-        for (var i = negativeCount; i < 0 && bytes <= maxBytes; i++)
+        var bytes = members.Sum(member => GetSize(member, ValueKind.Hash));
+        var budget = MinMatchSteps + (MatchStepsPerByte * bytes);
+        if (pattern is not null)
+            members = members.Where(member => budget >= 0 && Glob.Matches(pattern, member.Name, ref budget)).ToArray();
+        if (budget < 0)
         {
-            picks.Add(members[Random.Shared.Next(members.Count)]);
-            bytes += picks[^1].Name.Count + HashValue.FieldOverheadBytes + (withScores ? CollectionValue.ScoreBytes : 0);
-        }
-        if (bytes <= maxBytes)
-            CollectionResponses.WriteArray(writer, [.. picks], withScores);
-        else
             writer.Error(
-                $"ERR {call.Spec.Name} with the count {negativeCount} would return more than {maxBytes} bytes (firecloud.limits.value). Request fewer members."
+                $"ERR A pattern of {pattern!.Length} bytes is too long to match against elements of {bytes} bytes. "
+                    + "Use a shorter pattern or a lower COUNT."
             );
+            return;
+        }
+        writer.Array(2);
+        writer.Bulk(next.ToString(CultureInfo.InvariantCulture));
+        writer.Array(shown == ValueKind.Set ? members.Count : 2 * members.Count);
+        writer.Stream(members.Count, i =>
+        {
+            writer.Bulk(members[i].Name.AsSpan());
+            if (shown == ValueKind.SortedSet)
+                writer.Bulk(RespScore.Format(members[i].Score)); // The score is a string even in RESP3.
+            else if (shown == ValueKind.Hash)
+                writer.Bulk(members[i].Value.AsSpan());
+        });
     }
 }

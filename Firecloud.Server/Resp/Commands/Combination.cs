@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 
@@ -21,6 +22,10 @@ internal enum SetOperator
 /// <param name="inputCount">The number of inputs, which is at least 1.</param>
 internal sealed class Combination(SetOperator op, int inputCount)
 {
+    // Looking up a member costs about as much as reading and sorting this many.
+    private const int LookupCost = 2;
+    private const int SampleGrowthFactor = 8;
+
     private static readonly (string Word, Func<double, double, double> Apply)[] Aggregates =
     [
         ("SUM", (total, score) => ZeroIfNaN(total + score)),
@@ -48,11 +53,70 @@ internal sealed class Combination(SetOperator op, int inputCount)
         return word is not null;
     }
 
-    /// <summary>Merges the inputs in one pass. The inputs and the result are in the order of their names.</summary>
-    public CollectionMember[] Compute(CollectionMember[][] inputs)
+    /// <summary>Returns the resulting members in the order of their names.</summary>
+    /// <param name="inputs">The collections. A repeated key has the same instance.</param>
+    /// <param name="limit">The number of members of an intersection after which the method may stop, or 0.</param>
+    /// <param name="maxBytes">The maximum total size of the names that are merged or looked up, in bytes.</param>
+    /// <exception cref="CollectionRefusedException">The inputs are too large.</exception>
+    public CollectionMember[] Compute(Input[] inputs, long limit, long maxBytes)
     {
         // The order of additions affects their rounding. Redis starts with the smallest input, except in a difference.
-        var turns = Enumerable.Range(0, inputCount).OrderBy(i => op == SetOperator.Difference ? 0 : inputs[i].Length).ToArray();
+        var turns = Enumerable.Range(0, inputCount).OrderBy(i => op == SetOperator.Difference ? 0 : inputs[i].Count).ToArray();
+        var first = inputs[turns[0]];
+        var count = limit == 0 ? first.Count : Math.Min(limit, first.Count);
+        for (; ; count = Math.Min(first.Count, count * SampleGrowthFactor))
+        {
+            var result = Merge(Read(inputs, first, count, maxBytes), turns);
+            if (count == first.Count || result.Length >= limit)
+                return result;
+        }
+    }
+
+    private static void CheckSize(Input input, long size, long maxSize, string unit)
+    {
+        if (size > maxSize)
+            throw new CollectionRefusedException(
+                input.Key,
+                $"would combine at least {size} {unit}, but the limit is {maxSize}",
+                "Combine fewer keys at a time, or iterate over them with SSCAN or ZSCAN."
+            );
+    }
+
+    // Except in a union, only the members of the first input can be in the result, so a larger input is only searched for them.
+    private CollectionMember[][] Read(Input[] inputs, Input first, long count, long maxBytes)
+    {
+        var total = inputs.Sum(input => input == first || IsSearched(input) ? count : input.Count);
+        CheckSize(inputs.MaxBy(input => input.Count)!, total, CollectionCommands.MaxSortedElements, "members");
+        var candidates = first.Read(set => set.Select(new CollectionQuery().Take(0, count)));
+        var names = Array.Exists(inputs, IsSearched) ? Array.ConvertAll(candidates, member => member.Name.ToArray()) : [];
+        var (members, bytes, lacksPages) = (new Dictionary<Input, CollectionMember[]> { [first] = candidates }, 0L, false);
+        foreach (var input in inputs)
+        {
+            try
+            {
+                if (members.TryAdd(input, []))
+                    members[input] = input.Read(set =>
+                        IsSearched(input) ? set.Find(names).OfType<CollectionMember>() : CollectionCommands.SelectAll(set)
+                    );
+            }
+            catch (PagesMissingException)
+            {
+                lacksPages = true; // One round then fetches the pages of all inputs.
+            }
+            bytes += (IsSearched(input) ? candidates : members[input]).Sum(member => (long)member.Name.Count);
+            CheckSize(input, bytes, maxBytes, "bytes");
+        }
+        if (lacksPages)
+            throw new PagesMissingException();
+        foreach (var each in members.Values)
+            Array.Sort(each, CollectionMember.CompareNames);
+        return Array.ConvertAll(inputs, input => members[input]);
+
+        bool IsSearched(Input input) => op != SetOperator.Union && input.Count > LookupCost * count;
+    }
+
+    private CollectionMember[] Merge(CollectionMember[][] inputs, int[] turns)
+    {
         var (positions, result) = (new int[inputCount], new List<CollectionMember>());
         var heads = new PriorityQueue<int, (CollectionMember Member, int Turn)>(ByNameAndTurn);
         for (var turn = 0; turn < inputCount; turn++)
@@ -84,4 +148,21 @@ internal sealed class Combination(SetOperator op, int inputCount)
     }
 
     private static double ZeroIfNaN(double score) => double.IsNaN(score) ? 0 : score;
+
+    /// <summary>A set or a sorted set with its key and its number of members.</summary>
+    internal sealed record Input(Key Key, Collection Collection, long Count)
+    {
+        /// <summary>Selects members. Corruption is reported for this key, although the read of another key is running.</summary>
+        public CollectionMember[] Read(Func<Collection, IEnumerable<CollectionMember>> select)
+        {
+            try
+            {
+                return [.. select(Collection)];
+            }
+            catch (MalformedBytesException e)
+            {
+                throw CollectionRefusedException.ForCorruption(Key, e.Message);
+            }
+        }
+    }
 }

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -9,9 +10,6 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>Implements the Redis commands that compute the union, intersection or difference of sets and sorted sets.</summary>
 internal static class CombiningCommands
 {
-    // The inputs are combined in one step, so their total size is limited to this multiple of the value size limit.
-    private const int MaxInputValues = 4;
-
     private const string Keys = "key [key …]";
     private const string Weighted = $"numkeys {Keys} [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]";
 
@@ -40,36 +38,6 @@ internal static class CombiningCommands
         Count,
     }
 
-    /// <summary>
-    /// Replaces the command's first key with a computed collection, and responds with its number of members. An empty collection
-    /// deletes the key.
-    /// </summary>
-    /// <param name="call">The command, which has already submitted the reads of its inputs.</param>
-    /// <param name="validate">Returns the error of the inputs, or null if they are valid.</param>
-    /// <param name="compute">Returns the members to store.</param>
-    public static ResponseWriter Store(CommandCall call, Func<string?> validate, Func<ArraySegment<CollectionMember>> compute)
-    {
-        var (kind, error, count) = (call.Spec.RequiredKind!.Value, default(string), 0);
-        call.SubmitDependent(call[1], () =>
-        {
-            if ((error = validate()) is not null)
-                return null;
-            var members = compute();
-            var value = CollectionValue.Encode(kind, members);
-            (count, error) = (members.Count, value.Length > call.Server.Node.Limits.MaxValueBytes ? ValueTooLong(call) : null);
-            return error is not null ? null
-                : count == 0 ? Operation.Delete()
-                : Operation.Put(value) with { ValueKind = kind };
-        });
-        return writer =>
-        {
-            if (error is not null)
-                writer.Error(error);
-            else
-                writer.Integer(count);
-        };
-    }
-
     private static CommandSpec Define(string name, int arity, string since, string syntax, SetOperator op, Output output)
     {
         var (stores, isSorted) = (output == Output.Stored, name[0] == 'Z');
@@ -85,9 +53,6 @@ internal static class CombiningCommands
             Output.Stored => $"Replaces the destination with {members}, and returns their number.",
             _ => $"Returns the number of {members["the ".Length..]}, but at most a nonzero limit.",
         };
-        var differences =
-            $"The inputs together may be at most {MaxInputValues} times as large as `limits.value`."
-            + (!isSorted && output == Output.Members ? $" {NameOrderDifference}" : "");
         var hasKeyCount = isSorted || output == Output.Count;
         return CollectionCommands.Define(
             name,
@@ -97,7 +62,7 @@ internal static class CombiningCommands
             syntax,
             summary,
             call => Plan(call, op, output),
-            differences
+            "The number of members that the command reads is limited. See [Collections](redis-protocol.md#collections)."
         ) with
         {
             Keys =
@@ -118,25 +83,58 @@ internal static class CombiningCommands
         var firstOption = call.Spec.Keys.CountAt == 0 ? call.Count : call.Spec.Keys.CountAt + keys.Length + 1;
         if (ParseOptions(call, firstOption, combination, output, out var withScores, out var limit) is { } invalidOption)
             return Fail(invalidOption);
-        var reads = keys.Distinct(BytesComparer.Instance)
-            .ToDictionary(key => key, key => call.Submit(key, Operation.Get), BytesComparer.Instance);
-        var inputs = Array.ConvertAll(keys, key => reads[key]);
-        if (output == Output.Stored)
-            return Store(call, () => ValidateInputs(call, inputs), () => Compute());
-        return writer =>
+        var type = call.Spec.RequiredKind!.Value;
+        var getResult = ReadInputs(call, keys, inputs =>
         {
-            if (ValidateInputs(call, inputs) is { } error)
-                writer.Error(error);
-            else if (output == Output.Count)
-                writer.Integer(Math.Min(Compute().Length, limit == 0 ? long.MaxValue : limit));
-            else if (call.Spec.RequiredKind == ValueKind.Set)
-                CollectionResponses.WriteSet(writer, Compute());
+            var members = combination.Compute(inputs, limit, call.Server.Node.Limits.MaxTreeReadBytes);
+            if (type == ValueKind.SortedSet && output == Output.Members)
+                Array.Sort(members);
+            return members;
+        });
+        if (output == Output.Stored)
+            return Store(call, call[1], type, getResult);
+        return Respond(getResult, (writer, members) =>
+        {
+            if (output == Output.Count)
+                writer.Integer(Math.Min(members.Count, limit == 0 ? long.MaxValue : limit));
+            else if (type == ValueKind.Set)
+                CollectionResponses.WriteSet(writer, members);
             else
-                CollectionResponses.WriteArray(writer, [.. Compute().Order()], withScores);
-        };
+                CollectionResponses.WriteArray(writer, members, withScores ? type : ValueKind.Set);
+        });
+    }
 
-        CollectionMember[] Compute() =>
-            combination.Compute(Array.ConvertAll(inputs, input => CollectionValue.Decode(input.Result.Value)));
+    // The read of the last key computes the result from all collections, because their sizes determine what to read from each.
+    // The reads name no type, so that no prefetch runs them out of order.
+    private static Func<(string?, ArraySegment<CollectionMember>)> ReadInputs(
+        CommandCall call,
+        byte[][] keys,
+        Func<Combination.Input[], CollectionMember[]> compute
+    )
+    {
+        byte[][] distinct = [.. keys.Distinct(BytesComparer.Instance)];
+        var gets = Array.ConvertAll(distinct, key => call.Submit(key, Operation.Get));
+        var inputs = new Dictionary<byte[], Combination.Input>(BytesComparer.Instance);
+        CollectionMember[] result = [];
+        foreach (var key in distinct)
+            call.Submit(key, CollectionOperation.Read(null, collection => Add(key, collection)));
+        return () => (GetError(), result);
+
+        void Add(byte[] key, Collection collection)
+        {
+            if (key == distinct[0] ? GetError() is not null : inputs.Count == 0)
+                return;
+            inputs[key] = new(new Key(key), collection, collection.Count);
+            if (key != distinct[^1])
+                return;
+            result = GetError() is null ? compute(Array.ConvertAll(keys, name => inputs[name])) : [];
+            inputs.Clear(); // A tree refers to all pages that the group has read.
+        }
+
+        // The commands for sorted sets also accept sets, whose members have the score 1.
+        string? GetError() =>
+            gets.Select(get => ValueKinds.ToType(get.Result.ValueKind) == ValueKind.Set ? get.Failure : get.Error)
+                .FirstOrDefault(error => error is not null);
     }
 
     private static string? ValidateKeyCount(CommandCall call)
@@ -197,20 +195,5 @@ internal static class CombiningCommands
             }
         }
         return null;
-    }
-
-    // The commands for sorted sets also accept sets, whose members have the score 1.
-    private static string? ValidateInputs(CommandCall call, RespRequest[] inputs)
-    {
-        var bytes = inputs.Sum(input => (long)(input.Result.Value?.Length ?? 0));
-        var maxBytes = (long)MaxInputValues * call.Server.Node.Limits.MaxValueBytes;
-        return inputs
-            .Select(input => input.Result.ValueKind == ValueKind.Set ? input.Failure : input.Error)
-            .FirstOrDefault(error => error is not null)
-            ?? (
-                bytes > maxBytes
-                    ? $"ERR The inputs of {call.Spec.Name} have {bytes} bytes, but the limit is {maxBytes} ({MaxInputValues} times firecloud.limits.value). Combine fewer keys at a time."
-                    : null
-            );
     }
 }

@@ -28,6 +28,8 @@ internal static class CommandTable
         .. SetCommands.All,
         .. SortedSetCommands.All,
         .. SortedSetRangeCommands.All,
+        .. ListCommands.All,
+        .. PopCommands.All,
         .. CombiningCommands.All,
         .. LcsCommand.All,
         .. ObjectCommand.All,

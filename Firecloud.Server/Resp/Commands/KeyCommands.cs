@@ -1,4 +1,5 @@
 using Firecloud.Client.Keys;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -88,7 +89,7 @@ internal static class KeyCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Returns the type of a key's value: `string`, `hash`, `set`, `zset`, or `none` if the key does not exist.",
+            Summary = "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset`, or `none` if it does not exist.",
             Plan = Type,
         },
         new("RENAME", 3, Write)
@@ -185,13 +186,14 @@ internal static class KeyCommands
 
     private static ResponseWriter Rename(CommandCall call, bool replace)
     {
-        var source = call.Submit(call[1], Operation.Get with { ReturnsExpiry = true });
-        var put = call[1].AsSpan().SequenceEqual(call[2]) ? null : SubmitCopy(call, source, replace);
+        var (source, put) = call[1].AsSpan().SequenceEqual(call[2])
+            ? (call.Submit(call[1], Operation.Get), default(RespRequest))
+            : SubmitCopy(call, replace);
         if (put is not null)
             call.SubmitDependent(call[1], () => put.Applied ? ClientOperations.Delete : null);
         return writer =>
         {
-            if (source.Error is { } error)
+            if (source.Failure is { } error)
                 writer.Error(error);
             else if (source.Result.Value is null)
                 writer.Error("ERR no such key");
@@ -225,24 +227,40 @@ internal static class KeyCommands
         }
         if (call[1].AsSpan().SequenceEqual(call[2]))
             return Fail("ERR source and destination objects are the same");
-        var source = call.Submit(call[1], Operation.Get with { ReturnsExpiry = true });
-        return StringCommands.RespondWithApplied(SubmitCopy(call, source, replace));
+        return StringCommands.RespondWithApplied(SubmitCopy(call, replace).Put);
     }
 
-    private static RespRequest SubmitCopy(CommandCall call, RespRequest source, bool replace) =>
-        call.SubmitDependent(call[2], () =>
-            source.Result.Value is { } value ? CreateCopyOperation(value, source.Result, replace) : null
+    // Pages belong to their key, so a tree is copied element by element.
+    private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, bool replace)
+    {
+        var destination = replace ? null : call.Submit(call[2], Operation.Get);
+        ArraySegment<CollectionMember> elements = default;
+        var read = CollectionOperation.Read(null, collection =>
+            elements = collection is TreeCollection tree && destination?.Result.Value is null ? ReadTree(call, tree) : default
+        );
+        var source = call.Submit(call[1], read with { ReturnsExpiry = true });
+        return (
+            source,
+            call.SubmitDependent(call[2], () =>
+                CreatePut(source.Result)?.WithExpiryOf(source.Result.ExpiresAt, source.Result.LeaseMs)
+            )
         );
 
-    private static Operation CreateCopyOperation(byte[] value, in OperationResult source, bool replace)
+        Operation? CreatePut(in OperationResult state) =>
+            state.Value is null || destination?.Result.Value is not null ? null
+            : ValueKinds.IsTree(state.ValueKind) ? CollectionOperation.Replace(ValueKinds.ToType(state.ValueKind), elements)
+            : Operation.Put(state.Value) with { ValueKind = state.ValueKind };
+    }
+
+    private static ArraySegment<CollectionMember> ReadTree(CommandCall call, TreeCollection tree)
     {
-        var ifAbsent = new Update
-        {
-            If = UpdateCondition.Absent,
-            Change = UpdateChange.Set,
-            Expiry = source.ExpiresAt > 0 ? ExpiryRule.At : ExpiryRule.None,
-        };
-        var put = replace ? Operation.Put(value) : Operation.FromUpdate(ifAbsent, value);
-        return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs) with { ValueKind = source.ValueKind };
+        var (bytes, maxBytes) = (tree.Root!.Bytes, call.Server.Node.Limits.MaxTreeWriteBytes);
+        return bytes <= maxBytes
+            ? CollectionCommands.SelectAll(tree)
+            : throw new CollectionRefusedException(
+                new Key(call[1]),
+                $"would copy {bytes} bytes, but the limit is {maxBytes}",
+                "Copy the elements in batches with HSCAN, SSCAN, ZSCAN or LRANGE."
+            );
     }
 }

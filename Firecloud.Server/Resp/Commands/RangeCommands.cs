@@ -59,6 +59,7 @@ internal static class RangeCommands
                 "Reads the keys with a prefix, or from `start` (inclusive) to `end` (exclusive), in byte order. REV reverses the order but "
                 + "not the bounds. Returns a cursor and the keys. With WITHVALUES, each key is an array of the key, its value and its "
                 + "version. A set is an array, and a hash or a sorted set is a map. "
+                + "A list or a large collection is an array of its type and its number of elements. "
                 + "With COUNT, the number of keys replaces the keys. The cursor is null when "
                 + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
                 + "can be short or empty although keys remain. The command fails if the result exceeds "

@@ -41,12 +41,15 @@ internal static class RedisEncodings
             return RespNumber.TryParse(value, out _) ? "int"
                 : value.Length <= MaxEmbstrBytes ? "embstr"
                 : "raw";
-        var (compact, general, maxEntries) = kind switch
+        var (compact, general, maxEntries) = ValueKinds.ToType(kind) switch
         {
+            ValueKind.List => ("quicklist", "quicklist", 0),
             ValueKind.Hash => ("listpack", "hashtable", MaxHashEntries),
             ValueKind.Set => ("intset", "hashtable", MaxIntsetEntries),
             _ => ("listpack", "skiplist", MaxListpackEntries),
         };
+        if (ValueKinds.IsTree(kind))
+            return general;
         var count = 0;
         for (var fields = new HashFields(value); fields.MoveNext(); count++)
         {

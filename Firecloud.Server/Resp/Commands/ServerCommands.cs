@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;
@@ -183,13 +184,19 @@ internal static class ServerCommands
             if (samples < 0)
                 return Fail(RespErrors.Syntax);
         }
-        var get = call.Submit(call[2], Operation.Get);
+        var treeBytes = 0L;
+        var get = call.Submit(
+            call[2],
+            CollectionOperation.Read(null, read => treeBytes = (read as TreeCollection)?.Root?.Bytes ?? 0)
+        );
         return writer =>
         {
-            if (get.Error is { } error)
+            if (get.Failure is { } error)
                 writer.Error(error);
             else if (get.Result.Value is { } value)
-                writer.Integer(value.Length + get.Key.Length + RecordOverheadBytes);
+                writer.Integer(
+                    (ValueKinds.IsTree(get.Result.ValueKind) ? treeBytes : value.Length) + get.Key.Length + RecordOverheadBytes
+                );
             else
                 writer.Null();
         };

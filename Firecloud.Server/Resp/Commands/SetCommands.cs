@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -5,7 +6,7 @@ using static Firecloud.Server.Resp.Commands.CollectionCommands;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements the Redis set commands, except those that <see cref="CombiningCommands"/> implements.</summary>
+/// <summary>Implements the set commands, except those of <see cref="CombiningCommands"/> and <see cref="PopCommands"/>.</summary>
 internal static class SetCommands
 {
     public static readonly CommandSpec[] All =
@@ -18,8 +19,7 @@ internal static class SetCommands
             "key member [member …]",
             "Adds members to a set and returns the number of members that were added.",
             call => Edit(call, CollectionEdit.Add(call.Arguments.Skip(2))),
-            "A set is stored as a single value, so its total size, including 8 bytes of overhead per member, is limited by `limits.value` (1 MiB by default). "
-                + "Every change rewrites the entire set. See [Sets and sorted sets](redis-protocol.md#sets-and-sorted-sets)."
+            SizeDifference
         ),
         Define(
             "SREM",
@@ -38,8 +38,8 @@ internal static class SetCommands
             "1.0.0",
             "key",
             "Returns all members of a set.",
-            call => Read(call, (writer, value) => CollectionResponses.WriteValue(writer, value, ValueKind.Set)),
-            NameOrderDifference
+            call => Read(call, SelectAll, CollectionResponses.WriteSet),
+            OrderDifference
         ),
         Define(
             "SISMEMBER",
@@ -58,16 +58,6 @@ internal static class SetCommands
             "key member [member …]",
             "Returns 1 for each member that the set contains, and 0 for each other member.",
             Contains
-        ),
-        Define(
-            "SPOP",
-            -2,
-            Writes | Fast,
-            "1.0.0",
-            "key [count]",
-            "Removes and returns a random member, or up to `count` random members.",
-            call => Pop(call, CollectionOrder.Shuffled),
-            PopDifference
         ),
         Define(
             "SRANDMEMBER",
@@ -95,29 +85,26 @@ internal static class SetCommands
         DefineScan("SSCAN", "members of a set"),
     ];
 
-    private static ResponseWriter Contains(CommandCall call) => LookUp(call, (writer, score) => writer.Flag(score is not null));
-
+    // A refused step undoes the whole command, so the member is never removed without being added.
     private static ResponseWriter Move(CommandCall call)
     {
-        var (source, destination) = (call.Submit(call[1], Operation.Get), call.Submit(call[2], Operation.Get));
-        var (error, isFound) = (default(string), false);
-        var add = call.SubmitDependent(call[2], () =>
-        {
-            error = source.Error ?? (source.Result.Value is null ? null : destination.Error);
-            isFound = error is null && new HashFields(source.Result.Value).Find(call[3]);
-            return isFound ? CollectionEdit.Add([call[3]]) : null;
-        });
-        call.SubmitDependent(call[1], () =>
-            isFound && GetError(call, add) is null && source.Key != destination.Key
-                ? CollectionEdit.Remove(ValueKind.Set, [call[3]])
-                : null
+        var (exists, isFound) = (false, false);
+        var find = CollectionOperation.Read(ValueKind.Set, set =>
+            (exists, isFound) = (set.Count > 0, set.Find(call[3]) is not null)
         );
+        var (source, destination) = (call.Submit(call[1], find), call.Submit(call[2], Operation.Get));
+        call.SubmitDependent(call[2], () => Moves() ? CollectionEdit.Add([call[3]]) : null);
+        call.SubmitDependent(call[1], () => Moves() ? CollectionEdit.Remove(ValueKind.Set, [call[3]]) : null);
         return writer =>
         {
-            if ((error ?? GetError(call, add)) is { } failure)
-                writer.Error(failure);
+            if (GetError() is { } error)
+                writer.Error(error);
             else
                 writer.Flag(isFound);
         };
+
+        string? GetError() => source.Error ?? (exists ? destination.Error : null);
+
+        bool Moves() => isFound && GetError() is null && source.Key != destination.Key;
     }
 }

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -7,8 +8,8 @@ using static Firecloud.Server.Resp.Execution.Responses;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// Implements the Redis commands for sorted sets, except those of <see cref="SortedSetRangeCommands"/> and
-/// <see cref="CombiningCommands"/>.
+/// Implements the Redis commands for sorted sets, except those of <see cref="SortedSetRangeCommands"/>,
+/// <see cref="PopCommands"/> and <see cref="CombiningCommands"/>.
 /// </summary>
 internal static class SortedSetCommands
 {
@@ -33,8 +34,7 @@ internal static class SortedSetCommands
             "Adds members to a sorted set or updates their scores, and returns the number of added members. NX only adds, and XX only updates. "
                 + "GT and LT only raise or lower existing scores. CH also counts updated members. INCR acts like ZINCRBY, and returns null if a condition fails.",
             call => Add(call, ScoreOptions.None),
-            "A sorted set is stored as a single value, so its total size, including 16 bytes of overhead per member, is limited by `limits.value` (1 MiB by default). "
-                + "Every change rewrites the entire sorted set. Hexadecimal scores are not accepted. See [Sets and sorted sets](redis-protocol.md#sets-and-sorted-sets)."
+            $"Hexadecimal scores are not accepted. {SizeDifference}"
         ),
         Define(
             "ZINCRBY",
@@ -80,7 +80,7 @@ internal static class SortedSetCommands
             "2.0.0",
             "key member [WITHSCORE]",
             "Returns the zero-based position of a member in ascending order, or null if the member does not exist.",
-            call => Rank(call, 1)
+            call => Rank(call, isReversed: false)
         ) with
         {
             Differences = "Redis has WITHSCORE only in version 7.2 and later.",
@@ -92,44 +92,10 @@ internal static class SortedSetCommands
             "2.0.0",
             "key member [WITHSCORE]",
             "Returns the zero-based position of a member in descending order, or null if the member does not exist.",
-            call => Rank(call, -1)
+            call => Rank(call, isReversed: true)
         ) with
         {
             Differences = "Redis has WITHSCORE only in version 7.2 and later.",
-        },
-        Define(
-            "ZPOPMIN",
-            -2,
-            Writes | Fast,
-            "5.0.0",
-            "key [count]",
-            "Removes and returns the member with the lowest score, or up to `count` such members, with their scores.",
-            call => Pop(call, CollectionOrder.Ascending),
-            PopDifference
-        ),
-        Define(
-            "ZPOPMAX",
-            -2,
-            Writes | Fast,
-            "5.0.0",
-            "key [count]",
-            "Removes and returns the member with the highest score, or up to `count` such members, with their scores.",
-            call => Pop(call, CollectionOrder.Descending),
-            PopDifference
-        ),
-        Define(
-            "ZMPOP",
-            -4,
-            Writes,
-            "7.0.0",
-            "numkeys key [key …] MIN | MAX [COUNT count]",
-            "Acts like ZPOPMIN or ZPOPMAX on the first key that exists. Returns that key and the removed members, or null if no key exists.",
-            PopFirst,
-            PopDifference
-        ) with
-        {
-            Keys = new KeyPositions { CountAt = 1 },
-            Atomicity = CommandSpec.AtomicOverAllKeys,
         },
         Define(
             "ZRANDMEMBER",
@@ -180,17 +146,16 @@ internal static class SortedSetCommands
             writer.Score(increment.Applied ? BitConverter.Int64BitsToDouble(increment.Result.Number) : null);
     }
 
-    private static ResponseWriter GetScores(CommandCall call) => LookUp(call, (writer, score) => writer.Score(score));
+    private static ResponseWriter GetScores(CommandCall call) => LookUp(call, (writer, member) => writer.Score(member?.Score));
 
-    private static ResponseWriter Rank(CommandCall call, int direction)
+    private static ResponseWriter Rank(CommandCall call, bool isReversed)
     {
         var withScore = call.Count == 4 && call.Is(3, "WITHSCORE");
         if (call.Count > 3 && !withScore)
             return Fail(call.Count == 4 ? RespErrors.Syntax : RespErrors.WrongArity(call.Spec.LowerName));
-        return Read(call, (writer, value) =>
+        return Read(call, Find, (writer, found) =>
         {
-            var fields = new HashFields(value);
-            if (!fields.Find(call[2]))
+            if (found is not var (rank, score))
             {
                 if (withScore)
                     writer.NullArray();
@@ -198,56 +163,16 @@ internal static class SortedSetCommands
                     writer.Null();
                 return;
             }
-            var member = new CollectionMember(call[2], CollectionValue.ReadScore(fields.Value));
             if (withScore)
                 writer.Array(2);
-            writer.Integer(CollectionValue.Decode(value).Count(other => Math.Sign(member.CompareTo(other)) == direction));
+            writer.Integer(rank);
             if (withScore)
-                writer.Score(member.Score);
+                writer.Score(score);
         });
-    }
 
-    private static ResponseWriter PopFirst(CommandCall call)
-    {
-        if (!call.TryGetInteger(1, out var keyCount) || keyCount < 1)
-            return Fail(NoKeys);
-        var (end, count) = (2 + (int)Math.Min(keyCount, call.Count), 1L);
-        if (end >= call.Count || !(call.Is(end, "MIN") || call.Is(end, "MAX")))
-            return Fail(RespErrors.Syntax);
-        var hasCount = end + 2 < call.Count && call.Is(end + 1, "COUNT");
-        if (hasCount && (!call.TryGetInteger(end + 2, out count) || count < 1))
-            return Fail("ERR count should be greater than 0");
-        if (call.Count != end + (hasCount ? 3 : 1))
-            return Fail(RespErrors.Syntax);
-        var order = call.Is(end, "MIN") ? CollectionOrder.Ascending : CollectionOrder.Descending;
-        var operation = CreatePop(call, order, count);
-        List<RespRequest> pops = [call.Submit(call[2], operation)];
-        foreach (var key in call.Arguments[2..end].Distinct(BytesComparer.Instance).Skip(1))
-        {
-            var earlierCount = pops.Count;
-            call.Submit(key, Operation.Get);
-            pops.Add(call.SubmitDependent(key, () => pops.FindIndex(0, earlierCount, EndsSearch) < 0 ? operation : null));
-        }
-        return writer => WritePopped(writer, call, pops.Find(EndsSearch), order);
-
-        static bool EndsSearch(RespRequest pop) => pop.Result is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched };
-    }
-
-    private static void WritePopped(RespWriter writer, CommandCall call, RespRequest? pop, CollectionOrder order)
-    {
-        if (pop is null)
-        {
-            writer.NullArray();
-        }
-        else if (GetError(call, pop) is null && GetPopped(pop, order) is { } members)
-        {
-            writer.Array(2);
-            writer.Bulk(pop.Key.Span);
-            CollectionResponses.WriteArray(writer, members, withScores: true, asPairs: true);
-        }
-        else
-        {
-            writer.Error(GetError(call, pop) ?? RespErrors.ResultUnavailable);
-        }
+        (long Rank, double Score)? Find(Collection set) =>
+            set.Find(call[2]) is { } member
+                ? (isReversed ? set.Count - 1 - set.GetRank(member) : set.GetRank(member), member.Score)
+                : null;
     }
 }

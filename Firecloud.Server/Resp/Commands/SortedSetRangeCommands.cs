@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -101,7 +102,7 @@ internal static class SortedSetRangeCommands
 
     private static ResponseWriter CountRange(CommandCall call, By by) =>
         ParseRange(by, call[2], call[3]) is { } query
-            ? Read(call, (writer, value) => writer.Integer(query.Select(value).Count))
+            ? Read(call, set => set.CountOf(query), (writer, count) => writer.Integer(count))
             : FailRange(by, call[2], call[3]);
 
     private static ResponseWriter RemoveRange(CommandCall call, By by) =>
@@ -138,10 +139,12 @@ internal static class SortedSetRangeCommands
         {
             Order = isReversed == true ? CollectionOrder.Descending : CollectionOrder.Ascending,
         };
+        var shown = withScores ? ValueKind.SortedSet : ValueKind.Set;
         if (!stores)
-            return Read(call, (writer, value) => CollectionResponses.WriteArray(writer, query.Select(value), withScores));
-        var source = call.Submit(call[2], Operation.Get);
-        return CombiningCommands.Store(call, () => source.Error, () => query.Select(source.Result.Value));
+            return Read(call, set => set.Select(query), (writer, found) => CollectionResponses.WriteArray(writer, found, shown));
+        ArraySegment<CollectionMember> members = default;
+        var source = call.Submit(call[2], CollectionOperation.Read(ValueKind.SortedSet, set => members = set.Select(query)));
+        return Store(call, call[1], ValueKind.SortedSet, () => (source.Error, members));
     }
 
     // Returns null if a bound is invalid.

@@ -304,7 +304,7 @@ internal static class StringCommands
                 writer.Error(error);
                 return;
             }
-            writer.StreamArray(Array.ConvertAll(gets, get => get.Error is null ? get.Result.Value : null));
+            writer.StreamArray(gets.Length, i => writer.Bulk(gets[i].Error is null ? gets[i].Result.Value : null));
         };
     }
 

@@ -18,34 +18,6 @@ internal static class UnsupportedCommands
             ["SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
         ),
         (
-            "Lists",
-            "Lists are not supported. For a queue, use a sorted set whose scores are sequence numbers (INCR, ZADD, ZPOPMIN).",
-            [
-                "LPUSH",
-                "LPUSHX",
-                "RPUSH",
-                "RPUSHX",
-                "LPOP",
-                "RPOP",
-                "LLEN",
-                "LINDEX",
-                "LINSERT",
-                "LRANGE",
-                "LREM",
-                "LSET",
-                "LTRIM",
-                "LPOS",
-                "LMOVE",
-                "LMPOP",
-                "BLPOP",
-                "BRPOP",
-                "BLMOVE",
-                "BLMPOP",
-                "RPOPLPUSH",
-                "BRPOPLPUSH",
-            ]
-        ),
-        (
             "Hash field expiration",
             "Individual fields cannot expire. Set an expiration on the entire key with EXPIRE, or store the field as a separate key.",
             [
@@ -63,7 +35,6 @@ internal static class UnsupportedCommands
             ]
         ),
         ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
-        ("Other hash commands", "Read the hash with HGETALL.", ["HRANDFIELD", "HGETDEL"]),
         (
             "Blocking commands for sorted sets",
             "Commands never block. Poll with ZPOPMIN, ZPOPMAX or ZMPOP, or watch the key (SUBSCRIBE, FIRECLOUD.WATCH) and pop after each change.",

@@ -33,6 +33,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
     public RespRequest? FirstRequest { get; private set; }
 
+    /// <summary>Gets or sets the action that drops the elements that an edit has captured for the response.</summary>
+    public Action? ReleaseElements { get; set; }
+
     /// <summary>Gets or sets the message that the command publishes, or null.</summary>
     public PendingMessage? Message { get; set; }
 

@@ -102,7 +102,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public required string Summary { get; init; }
 
     /// <summary>
-    /// The command group. This is a Redis group (connection, server, string, hash, set, sorted-set, generic, transactions,
+    /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, generic, transactions,
     /// scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
     public required string Group { get; init; }
@@ -116,6 +116,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
         {
             "string" => ValueKind.String,
             "hash" => ValueKind.Hash,
+            "list" => ValueKind.List,
             "set" => ValueKind.Set,
             "sorted-set" => ValueKind.SortedSet,
             _ => null,

@@ -131,6 +131,7 @@ internal sealed class PlannedCommand : StoreCommand
     /// <inheritdoc/>
     public override void ReleaseResults()
     {
+        Call.ReleaseElements?.Invoke();
         for (var request = Call.FirstRequest; request is not null; request = request.Next)
         {
             request.Result = request.Result with { Value = null };

@@ -40,7 +40,7 @@ internal static class ScriptRules
         call.Spec.Plan is not null
         && !call.IsAdmin
         && (
-            (call.Spec.Group is "string" or "hash" or "set" or "sorted-set" or "generic" && !call.Spec.Keys.IsEmpty)
+            (call.Spec is { RequiredKind: not null } or { Group: "generic" } && !call.Spec.Keys.IsEmpty)
             || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH"
         );
 }

@@ -44,6 +44,10 @@ internal static class RespErrors
 
     public const string NotAFloat = "ERR value is not a valid float";
 
+    public const string ZeroRank =
+        "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the "
+        + "end of the list";
+
     /// <summary>The error for a command that took effect but whose return value was lost during an internal retry.</summary>
     public const string ResultUnavailable =
         "UNKNOWN The command completed in an earlier internal attempt, but its return value is no longer available because the key has been "

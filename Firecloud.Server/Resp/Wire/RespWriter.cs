@@ -25,7 +25,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     // The maximum size in bytes of a value that is written together with its header in a single span.
     private const int MaxSingleSpanValueLength = 512;
 
-    private ReadOnlyMemory<byte[]?> _pending;
+    private (Action<int> Write, int Next, int Count) _pending;
 
     private static ReadOnlySpan<byte> Crlf => "\r\n"u8;
 
@@ -44,7 +44,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     public long BytesWritten { get; private set; }
 
     /// <summary>True if the connection must flush and call <see cref="WritePending"/> to complete the response.</summary>
-    public bool HasPending => !_pending.IsEmpty;
+    public bool HasPending => _pending.Next < _pending.Count;
 
     /// <summary>Resets <see cref="BytesWritten"/> to zero.</summary>
     /// <returns>The number of bytes written since the previous reset.</returns>
@@ -119,23 +119,31 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     }
 
     /// <summary>
-    /// Ends a response with an array of bulk strings, which is written in parts as the client reads it. The response can
-    /// therefore be much larger than the memory that is reserved for it.
+    /// Ends a response with items that are written in parts as the client reads them. The response can therefore be much larger
+    /// than the memory that is reserved for it.
     /// </summary>
-    public void StreamArray(ReadOnlyMemory<byte[]?> values)
+    /// <param name="count">The number of items.</param>
+    /// <param name="write">Writes the item with the given index, which must not be an error.</param>
+    public void Stream(int count, Action<int> write)
     {
-        Array(values.Length);
-        _pending = values;
+        _pending = (write, 0, IsMuted ? 0 : count);
         WritePending();
     }
 
-    /// <summary>Writes further elements of a streamed array, until the output must be flushed.</summary>
-    public void WritePending()
+    /// <summary>Ends a response with an array, whose elements are written as in <see cref="Stream"/>.</summary>
+    public void StreamArray(int count, Action<int> write)
     {
-        for (; HasPending && BytesWritten < FlushThresholdBytes; _pending = _pending[1..])
-            Bulk(_pending.Span[0]);
+        Array(count);
+        Stream(count, write);
+    }
+
+    /// <summary>Writes further items of a streamed response, by default until the output must be flushed.</summary>
+    public void WritePending(long maxBytes = FlushThresholdBytes)
+    {
+        while (HasPending && BytesWritten < maxBytes)
+            _pending.Write(_pending.Next++);
         if (!HasPending)
-            _pending = default; // An empty slice would keep the values alive.
+            _pending = default; // The delegate would keep the values alive.
     }
 
     /// <summary>Writes text as a UTF-8 bulk string.</summary>
