@@ -25,7 +25,13 @@ public sealed class CellNotificationTests
             .Select(i => $"k{i}")
             .ToLookup(key => move.Shards.Contains(new Key(key).Shard(256)));
 
+        var queue = Enumerable.Range(0, 1000).Select(i => $"q{i}").First(key => move.Shards.Contains(new Key(key).Shard(256)));
+        await using var worker = await cluster.ConnectAsync(1);
+        var popped = worker.ExecuteAsync("BLPOP", queue, "0");
+
         await AssertExpirationsAsync(cluster, move, byCell[false].First(), [.. byCell[true]]);
+        await RespClient.ExecuteOnceAsync((await cluster.StartRespServerAsync(5)).Address.Port, "RPUSH", queue, "job");
+        Assert.Equal($"[\"{queue}\", \"job\"]", await popped);
         await AssertOutageAsync(cluster, byCell[false].First(), byCell[true].First());
     }
 

@@ -31,6 +31,7 @@ internal static class CommandTable
         .. ListCommands.All,
         .. PopCommands.All,
         .. CombiningCommands.All,
+        .. BlockingCommands.All,
         .. LcsCommand.All,
         .. ObjectCommand.All,
         .. TransactionCommands.All,

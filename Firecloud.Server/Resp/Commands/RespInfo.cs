@@ -59,6 +59,7 @@ internal static class RespInfo
             or "total_commands_processed"
             or "total_net_output_bytes"
             or "rejected_connections"
+            or "blocked_clients"
             or "evicted_clients"
             or "pubsub_channels"
             or "protocol_errors"
@@ -74,7 +75,12 @@ internal static class RespInfo
         section switch
         {
             "server" => GetServerFields(server),
-            "clients" => [("connected_clients", server.ClientCount), ("maxclients", server.MaxClients), ("blocked_clients", 0)],
+            "clients" =>
+            [
+                ("connected_clients", server.ClientCount),
+                ("maxclients", server.MaxClients),
+                ("blocked_clients", server.Counters.BlockedClients),
+            ],
             "memory" =>
             [
                 ("used_memory", GC.GetTotalMemory(false)),

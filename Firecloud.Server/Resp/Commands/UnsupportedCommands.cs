@@ -36,11 +36,6 @@ internal static class UnsupportedCommands
         ),
         ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
         (
-            "Blocking commands for sorted sets",
-            "Commands never block. Poll with ZPOPMIN, ZPOPMAX or ZMPOP, or watch the key (SUBSCRIBE, FIRECLOUD.WATCH) and pop after each change.",
-            ["BZPOPMIN", "BZPOPMAX", "BZMPOP"]
-        ),
-        (
             "Streams",
             "Streams are not supported. Use a message broker.",
             [

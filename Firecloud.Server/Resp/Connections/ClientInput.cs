@@ -21,6 +21,9 @@ internal sealed class ClientInput(PipeReader pipe)
     /// <summary>Gets the size of the input that has been read ahead and not yet parsed, in bytes.</summary>
     public long ReadAheadBytes => _examinedBytes;
 
+    /// <summary>True if reading ahead has reached the end of the input.</summary>
+    public bool HasEnded { get; private set; }
+
     /// <summary>
     /// Waits for new input from the client. A canceled result means that the caller must parse the bytes that are already
     /// buffered.
@@ -108,16 +111,25 @@ internal sealed class ClientInput(PipeReader pipe)
         }
     }
 
+    /// <summary>
+    /// Waits for new input or for <see cref="Wake"/>, and buffers the input. Before the buffered input can be parsed, the caller
+    /// must call <see cref="Wake"/>.
+    /// </summary>
+    public async Task ReadAheadAsync()
+    {
+        var read = await pipe.ReadAsync();
+        (_examinedBytes, HasEnded) = (read.Buffer.Length, read.IsCompleted);
+        pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
+    }
+
     private async Task ReadAheadAsync(Task pending, Func<long, bool> mayContinue, CancellationTokenSource? stopped)
     {
         while (true)
         {
-            var read = await pipe.ReadAsync();
-            _examinedBytes = read.Buffer.Length;
-            pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
+            await ReadAheadAsync();
             if (pending.IsCompleted)
                 return;
-            if (mayContinue(_examinedBytes) && !read.IsCompleted)
+            if (mayContinue(_examinedBytes) && !HasEnded)
                 continue;
             if (stopped is not null)
                 await stopped.CancelAsync();

@@ -2,6 +2,7 @@ using System.Buffers;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
+using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Server.Resp.Connections;
 
@@ -76,6 +77,24 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         input.Advance(buffer, remaining, hasMore, isUnauthenticated);
         Charge(_unparsedBytes);
         return hasMore;
+    }
+
+    /// <summary>Waits until a blocked client is woken or sends input, which is buffered.</summary>
+    /// <exception cref="ConnectionAbortedException">The client has sent too much input.</exception>
+    public async Task ReadAheadAsync()
+    {
+        await input.ReadAheadAsync();
+        if (input.ReadAheadBytes > server.Settings.MaxQueryBytes)
+        {
+            throw new ConnectionAbortedException(
+                $"The client sent {input.ReadAheadBytes} bytes while it was blocked, but the limit is "
+                    + $"{server.Settings.MaxQueryBytes} (firecloud.advanced.resp.max-query-buffer). "
+                    + "Use a separate connection for blocking commands."
+            );
+        }
+        Charge(input.ReadAheadBytes);
+        account.ChargeRead(0);
+        await account.PayDebtAsync();
     }
 
     /// <summary>Frees the parsed commands after they have run.</summary>

@@ -77,6 +77,37 @@ internal sealed class RespConnection : IClientContext
     /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
+    public bool HasInputEnded => _input.HasEnded || _context.ConnectionClosed.IsCancellationRequested;
+
+    public void Wake() => ThreadPool.UnsafeQueueUserWorkItem(static input => input.Wake(), _input, preferLocal: false);
+
+    public async Task BlockAsync(Func<bool> isReady)
+    {
+        _reader.ReleaseReservations();
+        Session.IsBlocked = true;
+        Server.Counters.AddBlockedClients(1);
+        try
+        {
+            while (!isReady() && !HasInputEnded)
+            {
+                ThrowIfEvicted();
+                await Notifications.WriteAsync(_writer, Session.Protocol);
+                if (Server.Work.IsCurrentThread)
+                    await Task.Yield();
+                if (!await _output.FlushAsync())
+                    throw new OperationCanceledException();
+                await _reader.ReadAheadAsync(); // A disconnect is visible only after the input that precedes it.
+            }
+        }
+        finally
+        {
+            Session.IsBlocked = false;
+            Server.Counters.AddBlockedClients(-1);
+            _input.Wake();
+        }
+        await LeaveEventLoop();
+    }
+
     public void Close() => _closing = true;
 
     public void Abort(string reason)
@@ -319,12 +350,13 @@ internal sealed class RespConnection : IClientContext
             Task<ResponseWriter> running;
             using (Account.BeginStep())
                 running = call.Spec.Run!(call);
-            call.Response = await running.WaitAsync(_eviction.Token);
+            // A blocking command uses the input and the output, so it must end before the connection continues.
+            call.Response = await (call.Spec.Flags.HasFlag(CommandFlags.Blocking) ? running : running.WaitAsync(_eviction.Token));
         }
         if (Notifications.MustPrecedeResponse)
             await Notifications.WriteAsync(_writer, Session.Protocol);
         ThrowIfEvicted();
-        await _responses.WriteNextAsync(Account.BeginStep(cost));
+        await _responses.WriteNextAsync(Account.BeginStep(call.GetStepCost(Batch.Bytes)));
         ChargeRetainedBytes(0);
         Account.Reservation.Release();
     }

@@ -54,6 +54,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>The error with which the command was rejected before it was planned, or null.</summary>
     public string? Rejection { get; set; }
 
+    /// <summary>Gets the reason if <see cref="Fail"/> has reported that the command was certainly not applied.</summary>
+    public RefusalCode Refusal { get; private set; }
+
     /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
     public bool IsRejected => Rejection is not null;
 
@@ -164,12 +167,15 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     }
 
     /// <summary>Replaces the response with the error for a result that is refused or unknown.</summary>
-    public void Fail(in OperationResult result) =>
+    public void Fail(in OperationResult result)
+    {
+        Refusal = result.Kind == ResultKind.Refused ? result.Reason : RefusalCode.None;
         Response = Responses.Fail(
             Queued is not null && result.Reason == RefusalCode.BadRequest
                 ? $"EXECABORT Transaction discarded because of: {result.Message}"
                 : RespErrors.FromResult(Spec.Name, result)
         );
+    }
 
     /// <summary>Returns the use that one of the command's operations makes of its key.</summary>
     public KeyUse GetUse(RespRequest request) =>

@@ -63,7 +63,7 @@ internal static class CommandRules
             return null;
         var keyCount = hasKeyCount
             ? spec.Keys.GetKeys(call.Arguments).Count()
-            : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+            : (call.Count + spec.Keys.Last - spec.Keys.First + spec.Keys.Step) / spec.Keys.Step;
         return keyCount > Transaction.MaxKeys
             ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. Use fewer keys per command."
             : null;

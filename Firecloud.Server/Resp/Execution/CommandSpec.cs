@@ -26,6 +26,9 @@ internal enum CommandFlags
 
     /// <summary>The cost of the command does not grow with the size of the store.</summary>
     Fast = 16,
+
+    /// <summary>The command may wait for an element.</summary>
+    Blocking = 32,
 }
 
 /// <summary>
@@ -221,6 +224,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             yield return "no_auth";
         if (Flags.HasFlag(CommandFlags.Fast))
             yield return "fast";
+        if (Flags.HasFlag(CommandFlags.Blocking))
+            yield return "blocking";
         if (Keys.CountAt > 0)
             yield return "movablekeys";
     }

@@ -15,6 +15,17 @@ internal interface IClientContext : IPushClient
     /// <summary>Gets the commands that have not run yet. Handlers use <see cref="CommandCall.Submit"/> instead.</summary>
     RespBatch Batch { get; }
 
+    /// <summary>True if the client has closed the connection or its sending side.</summary>
+    bool HasInputEnded { get; }
+
+    /// <summary>Sends earlier responses, and then notifications until a condition holds or the input has ended.</summary>
+    /// <param name="isReady">The condition, which is evaluated again after each <see cref="Wake"/>.</param>
+    /// <exception cref="OperationCanceledException">The connection was terminated.</exception>
+    Task BlockAsync(Func<bool> isReady);
+
+    /// <summary>Makes <see cref="BlockAsync"/> evaluate its condition on another thread. It is thread-safe.</summary>
+    void Wake();
+
     /// <summary>Closes the connection after the current response has been written.</summary>
     void Close();
 

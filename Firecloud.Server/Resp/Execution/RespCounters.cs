@@ -4,6 +4,7 @@ namespace Firecloud.Server.Resp.Execution;
 internal sealed class RespCounters
 {
     private int _busyConnections;
+    private int _blockedClients;
     private long _connections;
     private long _commands;
     private long _rejected;
@@ -30,6 +31,11 @@ internal sealed class RespCounters
     /// Gets the number of clients that were disconnected because the memory limit for all clients was exceeded.
     /// </summary>
     public long Evicted => Interlocked.Read(ref _evicted);
+
+    /// <summary>Gets the number of connections that are waiting in a blocking command.</summary>
+    public int BlockedClients => Volatile.Read(ref _blockedClients);
+
+    public void AddBlockedClients(int count) => Interlocked.Add(ref _blockedClients, count);
 
     public void CountConnection() => Interlocked.Increment(ref _connections);
 

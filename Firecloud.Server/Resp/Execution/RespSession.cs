@@ -76,6 +76,9 @@ internal sealed class RespSession(TimeProvider time)
     /// </summary>
     public int RepliesToSkip { get; set; }
 
+    /// <summary>True while the connection waits in a blocking command.</summary>
+    public bool IsBlocked { get; set; }
+
     /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
     public QueuedCommands? Transaction { get; set; }
 
@@ -101,11 +104,12 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>Ends the effect of <see cref="AbortOnRevocation"/>.</summary>
     public void IgnoreRevocation() => _revocation.Dispose();
 
-    private static string FormatFlags(ClientNotifications pushes) =>
+    private string FormatFlags(ClientNotifications pushes) =>
         (pushes.SubscriptionCount > 0 ? "P" : "")
+        + (IsBlocked ? "b" : "")
         + pushes.Tracking?.Mode switch
         {
-            null => pushes.SubscriptionCount > 0 ? "" : "N",
+            null => pushes.SubscriptionCount > 0 || IsBlocked ? "" : "N",
             TrackingMode.Broadcast => "tB",
             _ => "t",
         };

@@ -18,6 +18,7 @@ namespace Firecloud.Server.Resp.Execution;
 internal abstract class ServerContext
 {
     private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, WaitQueues> _waitQueues = new(StringComparer.Ordinal);
 
     protected ServerContext(ActorSystem system, FirecloudNode node, UserRegistry users, TimeProvider time)
     {
@@ -101,6 +102,10 @@ internal abstract class ServerContext
     /// <summary>Returns the size of the value that a command on a key processes in bytes, or 0 if it is small or unknown.</summary>
     public int GetExpectedBytes(Key key) =>
         Node.LargeValues.Get(key) is > 0 and var bytes && !Node.LargeValues.Trees.Contains(key) ? bytes : 0;
+
+    /// <summary>Returns the blocked connections of a session's user.</summary>
+    public WaitQueues GetWaitQueues(RespSession session) =>
+        _waitQueues.GetOrAdd(session.User!.Name, static (user, server) => new WaitQueues(server, user), this);
 
     protected void StopServices()
     {

@@ -1,0 +1,345 @@
+// The queues only decide when a blocked connection tries to pop, so a wrong count costs time but never an element. All waiters of
+// a key share one watch and one read for each change. See docs/internals/collections.md.
+using System.Text.Unicode;
+using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The blocked connections of one user at one node, queued by key. The class is thread-safe.</summary>
+/// <param name="server">The server of the connections.</param>
+/// <param name="user">The user to whom the reads and watches are charged.</param>
+internal sealed class WaitQueues(ServerContext server, string user)
+{
+    /// <summary>The number of keys that get a watch. The rest of the user's quota remains for subscriptions.</summary>
+    public const int MaxWatchedKeys = 64;
+
+    /// <summary>The number of keys without a watch that one tick reads.</summary>
+    public const int MaxPollsPerTick = 128;
+
+    public const int TickMs = 100;
+
+    private const int BytesPerPoll = 8 * 1024;
+    private const int TicksPerWatchedPoll = 10;
+
+    // Workers repeat their command after each job or timeout, so a watch outlives its waiters.
+    private const int WatchLingerMs = 5000;
+
+    // The time for which a woken waiter keeps an element from the others. It may be stuck, for example in writing its output.
+    private const int ClaimMs = 1000;
+
+    private readonly Lock _lock = new();
+    private readonly Flow _flow = new(user);
+    private readonly Dictionary<Key, KeyQueue> _queues = [];
+    private readonly List<KeyQueue> _watched = [];
+    private readonly LinkedList<KeyQueue> _polled = [];
+    private long _nextWatchMs = long.MinValue;
+    private bool _isTicking;
+
+    private long NowMs => server.Time.MonotonicMs();
+
+    /// <summary>Returns true if a pop would probably find nothing, or only the elements of older waiters.</summary>
+    public bool ShouldQueue(Key[] keys)
+    {
+        lock (_lock)
+        {
+            return Array.Exists(keys, _queues.ContainsKey)
+                && !Array.Exists(keys, key => _queues.TryGetValue(key, out var queue) && queue.Count > queue.Waiters.Count);
+        }
+    }
+
+    /// <summary>Appends a waiter to the queues of its keys. The caller must then call <see cref="CheckAsync"/>.</summary>
+    public void Add(Waiter waiter)
+    {
+        lock (_lock)
+        {
+            foreach (var key in waiter.Keys)
+            {
+                if (!_queues.TryGetValue(key, out var queue))
+                {
+                    _queues[key] = queue = new KeyQueue(this, key, user);
+                    _polled.AddLast(queue.PollNode);
+                    TryWatch(queue);
+                }
+                waiter.Nodes.Add(queue.Waiters.AddLast(waiter));
+            }
+            if (!_isTicking)
+                _ = Task.Run(TickAsync);
+            _isTicking = true;
+        }
+    }
+
+    /// <summary>Removes a waiter, and offers the elements that it has left to the next ones.</summary>
+    public void Remove(Waiter waiter)
+    {
+        lock (_lock)
+        {
+            foreach (var (key, node) in waiter.Keys.Zip(waiter.Nodes))
+            {
+                var queue = _queues[key];
+                queue.Waiters.Remove(node);
+                queue.LastUsedMs = NowMs;
+                if (queue.Count > 0 && waiter.IsWoken)
+                {
+                    queue.Count--;
+                    Refresh(queue);
+                }
+                RemoveIfUnused(queue);
+            }
+        }
+    }
+
+    /// <summary>Reads the keys of a waiter, which keeps its position and is woken again if an element is left for it.</summary>
+    /// <returns>The result for each key, whose number is the count of elements.</returns>
+    public async Task<OperationResult[]> CheckAsync(Waiter waiter)
+    {
+        waiter.IsWoken = false;
+        var account = waiter.Client.Account;
+        var results = await ReadAsync(waiter.Keys, account.Flow).WaitAsync(account.Terminated);
+        lock (_lock)
+        {
+            foreach (var (key, result) in waiter.Keys.Zip(results))
+            {
+                if (result.Kind == ResultKind.Done)
+                    Offer(_queues[key], result);
+            }
+        }
+        return results;
+    }
+
+    // Only the type and the count are kept, so that the values need no memory reservation. A string counts as one element.
+    private static OperationResult Summarize(Key key, OperationResult result)
+    {
+        var count = result.Value is null ? 0L : 1;
+        if (result.Value is not null && ValueKinds.IsTree(result.ValueKind))
+            count = TreeRoot.GetCount(result.Value);
+        else if (result is { Value: not null, ValueKind: ValueKind.SortedSet })
+            count = HashValue.CountFields(result.Value);
+        return result with { Value = null, ValueKind = ValueKinds.ToType(result.ValueKind), Number = count };
+    }
+
+    private async Task<OperationResult[]> ReadAsync(Key[] keys, Flow flow)
+    {
+        var gets = Array.ConvertAll(keys, key => (key, Operation.Get));
+        var phase = new Phase(gets, server.Node.Settings.RequestTimeoutMs) { Filter = Summarize };
+        await server.Groups.SendAsync(phase, flow).ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        return phase.Results;
+    }
+
+    private void Offer(KeyQueue queue, in OperationResult state)
+    {
+        var (remaining, nowMs) = (state.ValueKind is ValueKind.List or ValueKind.SortedSet ? state.Number : 0, NowMs);
+        (queue.Count, queue.FailingSinceMs) = (remaining, null);
+        for (var node = queue.Waiters.First; node is not null && remaining > 0; node = node.Next)
+        {
+            if (node.Value.Type != state.ValueKind)
+                continue;
+            node.Value.Wake(nowMs);
+            remaining -= nowMs - node.Value.WokenMs < ClaimMs ? 1 : 0;
+        }
+    }
+
+    // A node that cannot read a key must not keep its clients from trying another node.
+    private void OnReadFailed(KeyQueue queue, in OperationResult refusal)
+    {
+        if (NowMs - (queue.FailingSinceMs ??= NowMs) < server.Node.Settings.RequestTimeoutMs)
+            return;
+        foreach (var waiter in queue.Waiters)
+            waiter.Fail(refusal);
+        queue.FailingSinceMs = null;
+    }
+
+    // Reads the key again, after the read that is in flight.
+    private void Refresh(KeyQueue queue)
+    {
+        lock (_lock)
+        {
+            queue.IsStale = queue.IsReading;
+            if (queue.IsReading || queue.Waiters.Count == 0)
+                return;
+            queue.IsReading = true;
+        }
+        _ = Task.Run(async () =>
+        {
+            var result = (await ReadAsync([queue.Key], _flow))[0];
+            lock (_lock)
+            {
+                if (result.Kind == ResultKind.Done)
+                    Offer(queue, result);
+                else
+                    OnReadFailed(queue, result);
+                queue.IsReading = false;
+                if (queue.IsStale)
+                    Refresh(queue);
+            }
+        });
+    }
+
+    private async Task TickAsync()
+    {
+        for (var tick = 1L; ; tick++)
+        {
+            await Task.Delay(TimeSpan.FromMilliseconds(TickMs), server.Time);
+            lock (_lock)
+            {
+                Poll();
+                // A watch takes seconds to detect that it has stalled.
+                foreach (var queue in tick % TicksPerWatchedPoll == 0 ? _watched.ToArray() : [])
+                {
+                    if (queue.Waiters.Count == 0 && NowMs - queue.LastUsedMs >= WatchLingerMs)
+                        StopWatch(queue);
+                    Refresh(queue);
+                }
+                _isTicking = _queues.Count > 0;
+                if (!_isTicking)
+                    return;
+            }
+        }
+    }
+
+    private void Poll()
+    {
+        for (var (remaining, budget) = (_polled.Count, MaxPollsPerTick); remaining > 0 && budget > 0; remaining--)
+        {
+            var queue = _polled.First!.Value;
+            _polled.RemoveFirst();
+            _polled.AddLast(queue.PollNode);
+            budget -= 1 + (server.Node.LargeValues.Get(queue.Key) / BytesPerPoll);
+            Refresh(queue);
+            TryWatch(queue);
+        }
+    }
+
+    private void TryWatch(KeyQueue queue)
+    {
+        if (_watched.Count == MaxWatchedKeys || NowMs < _nextWatchMs || !Utf8.IsValid(queue.Key.Span))
+            return;
+        _polled.Remove(queue.PollNode);
+        _watched.Add(queue);
+        _ = Task.Run(async () =>
+        {
+            var error = await server.Watches.SubscribeAsync(queue, new HashSet<string> { KeyWatches.ForKey($"{queue.Key}") });
+            lock (_lock)
+            {
+                if (error is not null)
+                {
+                    _nextWatchMs = NowMs + WatchLingerMs;
+                    StopWatch(queue);
+                }
+                Refresh(queue); // The watch reports only later changes.
+            }
+        });
+    }
+
+    private void StopWatch(KeyQueue queue)
+    {
+        if (!_watched.Remove(queue))
+            return;
+        _polled.AddLast(queue.PollNode);
+        RemoveIfUnused(queue);
+        server.Watches.UnsubscribeAll(queue);
+    }
+
+    private void RemoveIfUnused(KeyQueue queue)
+    {
+        if (queue.Waiters.Count > 0 || queue.PollNode.List is null)
+            return;
+        _polled.Remove(queue.PollNode);
+        _queues.Remove(queue.Key);
+        queue.IsDisconnected = true;
+    }
+
+    private sealed class KeyQueue(WaitQueues queues, Key key, string user) : IKeySubscriber
+    {
+        public Key Key => key;
+
+        public string User => user;
+
+        public LinkedList<Waiter> Waiters { get; } = [];
+
+        // The node is in no list while the key is watched.
+        public LinkedListNode<KeyQueue> PollNode => field ??= new(this);
+
+        // The estimated number of elements.
+        public long Count { get; set; }
+
+        public long LastUsedMs { get; set; }
+
+        public long? FailingSinceMs { get; set; }
+
+        public bool IsReading { get; set; }
+
+        public bool IsStale { get; set; }
+
+        public bool IsDisconnected { get; set; }
+
+        public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
+        {
+            if (watchEvent.Kind != WatchEventKind.Deleted)
+                queues.Refresh(this);
+        }
+
+        // The periodic read replaces a lost event.
+        public void Disconnect(string reason) { }
+    }
+}
+
+/// <summary>A blocking command in the <see cref="WaitQueues"/>.</summary>
+/// <param name="call">The command.</param>
+/// <param name="keys">The distinct keys from which the command pops.</param>
+internal sealed class Waiter(CommandCall call, Key[] keys)
+{
+    private volatile bool _isWoken;
+    private volatile bool _hasTimedOut;
+    private volatile string? _error;
+
+    public IClientContext Client => call.Client;
+
+    public Key[] Keys => keys;
+
+    public ValueKind? Type { get; } = call.Spec.RequiredKind;
+
+    /// <summary>Gets the waiter's position in the queue of each key. The list is empty until the waiter is queued.</summary>
+    public List<LinkedListNode<Waiter>> Nodes { get; } = [];
+
+    /// <summary>True if a key probably has an element for this waiter.</summary>
+    public bool IsWoken
+    {
+        get => _isWoken;
+        set => _isWoken = value;
+    }
+
+    public long WokenMs { get; private set; }
+
+    public bool HasTimedOut => _hasTimedOut;
+
+    /// <summary>Gets the error with which the wait must end, or null.</summary>
+    public string? Error => _error;
+
+    public void Wake(long nowMs)
+    {
+        if (IsWoken)
+            return;
+        (WokenMs, IsWoken) = (nowMs, true);
+        Client.Wake();
+    }
+
+    public void TimeOut()
+    {
+        _hasTimedOut = true;
+        Client.Wake();
+    }
+
+    public void Fail(in OperationResult refusal)
+    {
+        if (_error is not null)
+            return;
+        _error = RespErrors.FromResult(call.Spec.Name, refusal);
+        Client.Wake();
+    }
+}

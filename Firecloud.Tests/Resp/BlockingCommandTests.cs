@@ -1,0 +1,241 @@
+using System.Net.Sockets;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.Time.Testing;
+using Xunit;
+using static Firecloud.Tests.Resp.RespFairnessTests;
+using static Firecloud.Tests.Resp.ScriptServerFixture;
+
+namespace Firecloud.Tests.Resp;
+
+/// <summary>
+/// The clients block at a server whose clock is stopped, so only a watch can wake them unless a test advances the clock. The
+/// producer uses another node.
+/// </summary>
+public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFixture<ScriptServerFixture>, IAsyncLifetime
+{
+    private readonly FakeTimeProvider _time = new();
+    private readonly List<RespTestClient> _clients = [];
+    private readonly string _key = NewKey();
+    private RespServer _server = null!;
+    private RespTestClient _producer = null!;
+
+    public async Task InitializeAsync()
+    {
+        _server = await RespServer.StartAsync(fixture.Cluster.System(1), fixture.Cluster.Node(1), time: _time);
+        _clients.Add(_producer = await fixture.ConnectAsync(node: 2));
+    }
+
+    public async Task DisposeAsync()
+    {
+        await _server.DisposeAsync();
+        await UntilBlockedAsync(0);
+        foreach (var client in _clients)
+            await client.DisposeAsync();
+    }
+
+    [Theory]
+    [InlineData("BLPOP @2 @ @ 0", "RPUSH @ a b", """["@", "a"]""")]
+    [InlineData("BRPOP @ 0", "RPUSH @ a b", """["@", "b"]""")]
+    [InlineData("BLMOVE @ @2 LEFT LEFT 0", "RPUSH @ a b", "\"a\"")]
+    [InlineData("BRPOPLPUSH @ @ 0", "RPUSH @ a", "\"a\"")]
+    [InlineData("BLMPOP 0 2 @2 @ RIGHT COUNT 5", "RPUSH @ a b", """["@", ["b", "a"]]""")]
+    [InlineData("BZPOPMIN @2 @ 0", "ZADD @ 1 a 2 b", """["@", "a", "1"]""")]
+    [InlineData("BZPOPMAX @ 1e9", "ZADD @ 1 a 2 b", """["@", "b", "2"]""")]
+    [InlineData("BZMPOP 0 1 @ MAX", "ZADD @ 1 a 2 b", """["@", [["b", "2"]]]""")]
+    public async Task Blocking_command_returns_an_element_that_another_node_adds(string pop, string push, string expected)
+    {
+        var client = await BlockAsync(pop);
+        await ProduceAsync(push);
+        Assert.Equal(Bind(expected), await client.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Waiters_are_served_in_the_order_of_their_arrival()
+    {
+        var waiters = new Queue<RespTestClient>();
+        while (waiters.Count < 8)
+            waiters.Enqueue(await BlockAsync("BLPOP @ 0"));
+        for (var i = 0; waiters.TryDequeue(out var oldest); i++)
+        {
+            await UntilBlockedAsync(waiters.Count + 1);
+            await ProduceAsync($"RPUSH @ {i}");
+            Assert.Equal($"[\"{_key}\", \"{i}\"]", await oldest.ReadAsync());
+        }
+    }
+
+    [Fact]
+    public async Task Element_goes_to_the_next_waiter_if_the_oldest_one_does_not_take_it()
+    {
+        await ProduceAsync("SET @2 text");
+        await BlockAsync("BZPOPMIN @ 0");
+        var failing = await BlockAsync("BLMOVE @ @2 LEFT LEFT 0");
+        var next = await BlockAsync("BRPOPLPUSH @ @3 0");
+        await ProduceAsync("RPUSH @ a");
+        Assert.StartsWith("-WRONGTYPE", await failing.ReadAsync(), StringComparison.Ordinal);
+        Assert.Equal("\"a\"", await next.ReadAsync());
+        await UntilBlockedAsync(1);
+    }
+
+    [Fact]
+    public async Task Blocked_connection_sends_earlier_responses_and_delays_later_commands_until_the_timeout()
+    {
+        var client = await BlockAsync("INCR @2; BLPOP @ 5; INCR @2");
+        Assert.Equal(":1", await client.ReadAsync());
+        await client.SendAsync(Encode("INCR @2"));
+        _time.Advance(TimeSpan.FromSeconds(4));
+        Assert.Equal("\"1\"", await ProduceAsync("GET @2"));
+        _time.Advance(TimeSpan.FromSeconds(1));
+        Assert.Equal(("nil", ":2", ":3"), (await client.ReadAsync(), await client.ReadAsync(), await client.ReadAsync()));
+    }
+
+    [Fact]
+    public async Task Blocked_connection_receives_published_messages()
+    {
+        var client = await BlockAsync("SUBSCRIBE @; BLPOP @ 0", protocol: 3);
+        await client.ReadAsync();
+        await ProduceAsync("PUBLISH @ hello");
+        Assert.Contains("hello", await client.ReadAsync(), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(2 << 20)]
+    public async Task Closed_connection_starts_no_pop_even_if_input_precedes_the_close(int bytes)
+    {
+        var client = await BlockAsync("BLPOP @ 0; SET @2 v");
+        await client.SendAsync(new byte[bytes]);
+        client.Socket.Shutdown(SocketShutdown.Send);
+        Assert.StartsWith("-ERR BLPOP was stopped", await client.ReadAsync(), StringComparison.Ordinal);
+        await ProduceAsync("RPUSH @ a");
+        Assert.Null(await client.ReadAsync());
+        Assert.Equal((":1", "nil"), (await ProduceAsync("LLEN @"), await ProduceAsync("GET @2")));
+    }
+
+    [Fact]
+    public async Task Keys_without_a_watch_are_polled_in_turn()
+    {
+        var others = Enumerable.Range(0, WaitQueues.MaxWatchedKeys + (2 * WaitQueues.MaxPollsPerTick)).Select(i => $"@{i}");
+        var client = await BlockAsync($"BLPOP {string.Join(' ', others)} @ 0");
+        await ProduceAsync("RPUSH @ a");
+        Assert.Equal(Bind("""["@", "a"]"""), await ReadWhileTickingAsync(client));
+    }
+
+    [Fact]
+    public async Task Blocked_clients_are_reported_except_to_a_user_with_prefixes()
+    {
+        await BlockAsync("BLPOP @ 0");
+        var (boss, app) = (await ConnectAsync("boss"), await ConnectAsync("app"));
+        Assert.Contains("blocked_clients:1", await boss.ExecuteAsync("INFO", "clients"), StringComparison.Ordinal);
+        Assert.Contains("flags=b ", await boss.ExecuteAsync("CLIENT", "LIST"), StringComparison.Ordinal);
+        Assert.Contains("blocked_clients:0", await app.ExecuteAsync("INFO", "clients"), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("reader", "BLPOP @ 0")]
+    [InlineData("app", "BLPOP @ secret 0")]
+    [InlineData("app", "BLMOVE @ secret LEFT LEFT 0")]
+    [InlineData("app", "BZMPOP 0 2 @ secret MIN")]
+    public async Task Blocking_command_needs_the_right_to_write_all_keys(string user, string command) =>
+        Assert.Matches("^-NOPERM", await (await ConnectAsync(user)).ExecuteAsync(Bind(command).Split(' ')));
+
+    [Fact]
+    public async Task Every_element_is_returned_once_when_timeouts_race_with_pushes_at_all_nodes()
+    {
+        const int Elements = 100;
+        var producer = Task.Run(async () =>
+        {
+            for (var i = 0; i < Elements; i++)
+                await ProduceAsync($"RPUSH @ {i:d3}");
+        });
+        var received = await Task.WhenAll(Enumerable.Range(0, 6).Select(i => ConsumeAsync(i % fixture.Cluster.Count)));
+        await producer;
+        Assert.Equal(
+            Enumerable.Range(0, Elements).Select(i => $"[\"{_key}\", \"{i:d3}\"]"),
+            received.SelectMany(responses => responses).Order(StringComparer.Ordinal)
+        );
+
+        async Task<List<string>> ConsumeAsync(int node)
+        {
+            await using var client = await fixture.ConnectAsync(node: node);
+            for (List<string> responses = []; ; )
+            {
+                var isLast = producer.IsCompleted;
+                if (await client.ExecuteAsync("BLPOP", _key, "0.005") is not "nil" and var response)
+                    responses.Add(response);
+                else if (isLast)
+                    return responses;
+            }
+        }
+    }
+
+    [Fact]
+    public async Task Blocked_connection_outlasts_the_idle_timeout_but_not_its_credential()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            $"idle-timeout = 1 s\nusers = [\"app {Hash} write\"]",
+            1
+        );
+        await _server.DisposeAsync();
+        _server = await RespServer.StartAsync(cluster.System(0), cluster.Node(0), time: _time);
+        var (served, revoked) = (await BlockAsync("BRPOPLPUSH @ @2 0"), await BlockAsync("BLPOP @3 0"));
+        _time.Advance(TimeSpan.FromSeconds(3));
+        await (await ConnectAsync("app")).ExecuteAsync("RPUSH", _key, "a");
+        Assert.Equal("\"a\"", await served.ReadAsync());
+
+        cluster.Node(0).Settings.Access.Users.Replace([]);
+        Assert.Null(await revoked.ReadAsync());
+        await UntilBlockedAsync(0);
+    }
+
+    [Fact]
+    public async Task Blocked_command_survives_a_failover_and_fails_when_the_quorum_is_lost()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"app {Hash} write\"]", 1, 1, 1);
+        await _server.DisposeAsync();
+        _server = await RespServer.StartAsync(cluster.System(1), cluster.Node(1), time: _time);
+        var (served, refused) = (await BlockAsync("BRPOPLPUSH @ @2 0"), await BlockAsync("BLPOP @3 0"));
+        await cluster.CrashAsync(0);
+        await cluster.UntilUnreachableAsync(0);
+        Assert.Equal(":1", await (await ConnectAsync("app")).ExecuteAsync("RPUSH", _key, "a"));
+        Assert.Equal("\"a\"", await ReadWhileTickingAsync(served));
+
+        await cluster.CrashAsync(2);
+        Assert.Matches("^-(NOQUORUM|TIMEDOUT) BLPOP", await ReadWhileTickingAsync(refused));
+    }
+
+    private string Bind(string text) => text.Replace("@", _key, StringComparison.Ordinal);
+
+    private byte[] Encode(string commands) =>
+        [.. Bind(commands).Split("; ").SelectMany(command => RespClient.EncodeCommand(command.Split(' ')))];
+
+    private Task<string> ProduceAsync(string command) => _producer.ExecuteAsync(Bind(command).Split(' '));
+
+    private Task UntilBlockedAsync(int count) => UntilAsync(() => _server.Counters.BlockedClients == count);
+
+    private async Task<string?> ReadWhileTickingAsync(RespTestClient client)
+    {
+        var response = client.ReadAsync();
+        for (; !response.IsCompleted; await Task.Delay(10))
+            _time.Advance(TimeSpan.FromMilliseconds(WaitQueues.TickMs));
+        return await response;
+    }
+
+    private async Task<RespTestClient> ConnectAsync(string user, int protocol = 2)
+    {
+        var client = await RespTestClient.ConnectAsync(_server.Address.Port);
+        _clients.Add(client);
+        Assert.DoesNotMatch("^-", await client.ExecuteAsync("HELLO", $"{protocol}", "AUTH", user, Password));
+        return client;
+    }
+
+    private async Task<RespTestClient> BlockAsync(string commands, int protocol = 2)
+    {
+        var (client, blocked) = (await ConnectAsync("app", protocol), _server.Counters.BlockedClients);
+        await client.SendAsync(Encode(commands));
+        await UntilBlockedAsync(blocked + 1);
+        return client;
+    }
+}
