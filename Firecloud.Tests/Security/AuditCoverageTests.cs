@@ -278,6 +278,6 @@ public sealed partial class AuditCoverageTests
         }
     }
 
-    [GeneratedRegex(@"Audit: \S+ at \S+ (.*)")]
+    [GeneratedRegex(@"Audit: (?:default|members|127\.0\.0\.1) at \S+ (.*)")]
     private static partial Regex AuditEntryPattern();
 }

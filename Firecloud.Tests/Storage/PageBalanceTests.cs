@@ -36,6 +36,15 @@ public sealed class PageBalanceTests : IDisposable
         }
     }
 
+    [Fact]
+    public void RecordCache_keeps_only_the_metadata_of_a_page()
+    {
+        var (cache, page) = (new RecordCache(4096), PageKeys.Create(Make.Key, 1, 1));
+        cache.Set(page, new StoredRecord(StoreFixture.Value(1, "v"), false));
+
+        Assert.Equal((false, true), (cache.TryGet(page, out _), cache.TryGetMetadata(page, out _)));
+    }
+
     private static void Change(IOpenStore store, Key key, RecordVersion version, Random random)
     {
         var value = new byte[random.Next(5) == 0 ? 64 << 10 : 16]; // The cache keeps only the metadata of a large record.
