@@ -26,7 +26,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
 
     public long NowMs => runner.Context.NowMs;
 
-    /// <summary>Returns true if a recent call on a key has needed a tree. Either answer is safe.</summary>
+    /// <summary>Returns true if a recent call on a key has needed a tree. The result is only a hint.</summary>
     public bool IsLikelyTree(Key key) => GetHint(key) is { } hint && hint.Key == key && NowMs < hint.EndMs;
 
     /// <summary>Returns true if a direct attempt has written nothing because only a tree can take its fields.</summary>

@@ -65,6 +65,8 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
             Assert.Equal((EntryType.Hash, 200L, true, Summary), (entry!.Type, entry.Count, entry.IsSummary, entry.Text));
             Assert.Throws<InvalidOperationException>(entry.GetFields);
         });
+        await using var redis = await fixture.Cluster.ConnectAsync();
+        Assert.Matches("hash.*:200", await redis.ExecuteAsync("FIRECLOUD.RANGE", "PREFIX", _key, "WITHVALUES"));
         var old = await _client.GetAndDeleteAsync(_key);
         Assert.Equal((EntryType.Hash, 200L), (old.PreviousType, old.PreviousCount));
         Assert.Equal((false, Summary), (old.IsPreviousValueKnown, old.PreviousValue?.Text));
@@ -129,6 +131,53 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         await cancellation.CancelAsync();
         await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => running);
         release();
+    }
+
+    [Fact]
+    public async Task Throttled_write_waits_for_its_finish_and_is_done_even_if_it_is_cancelled()
+    {
+        var store = await CreateStoreAsync();
+        using var cancellation = new CancellationTokenSource();
+        var held = store.Hold(request =>
+        {
+            store.Client.Transactions.Context.OnThrottled();
+            return request.Operation is { Kind: OperationKind.Finish, Step.Writes: true };
+        });
+        var running = store.Client.HashIncrementAsync(_key, "n", 1, cancellation.Token);
+        var release = await held;
+        Assert.Equal(2, await store.Client.HashIncrementAsync(_key, "n"));
+        Assert.False(running.IsCompleted);
+        await cancellation.CancelAsync();
+        Assert.Equal(1, await running);
+        release();
+    }
+
+    [Fact]
+    public async Task Elements_returns_lists_sets_and_sorted_sets()
+    {
+        string[] values = [.. Enumerable.Range(0, 2100).Select(i => $"{i}")];
+        await using var redis = await fixture.Cluster.ConnectAsync();
+        foreach (var chunk in values.Chunk(100))
+        {
+            await redis.ExecuteAsync(["RPUSH", _key, .. chunk]);
+            await redis.ExecuteAsync(["ZADD", $"{_key}z", .. chunk.SelectMany(value => new[] { value, value })]);
+        }
+        await redis.ExecuteAsync("SADD", $"{_key}s", "a");
+        Assert.Equal(EntryType.List, (await _client.GetAsync(_key))!.Type);
+        Assert.Equal(values, await _client.ElementsAsync(_key).Select(e => e.Value.Text).ToArrayAsync());
+        Assert.Equal(
+            values,
+            await _client.ElementsAsync($"{_key}z").OrderBy(e => e.Score).Select(e => e.Value.Text).ToArrayAsync()
+        );
+        Assert.Equal(new CollectionElement("a"), await _client.ElementsAsync($"{_key}s").SingleAsync());
+
+        // The positions of a changed list have shifted, so its reader must not continue.
+        await using var uncached = FirecloudClient.For(fixture.Cluster.System(0));
+        var reader = await CollectionReader.OpenAsync(uncached.Operations, _key, default);
+        await redis.ExecuteAsync("LPUSH", _key, "first");
+        await redis.ExecuteAsync("LTRIM", _key, "0", "0");
+        await DeleteTopPagesAsync(reader.State);
+        await AssertRefusedAsync(RefusalReason.Busy, reader.ReadChunksAsync().CountAsync().AsTask());
     }
 
     [Fact]

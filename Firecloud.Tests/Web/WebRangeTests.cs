@@ -107,7 +107,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [Theory]
     [InlineData("PUT", "keys/k?expireMs=1", "'expireMs' is unknown.*: expiresMs")]
     [InlineData("PUT", "keys/k?expiresMs=", "Invalid expiresMs")]
-    [InlineData("GET", "keys/a?x", "'x' is unknown.*no parameters")]
+    [InlineData("GET", "keys/a?x", "'x' is unknown.*limit, cursor")]
     [InlineData("DELETE", "keys/a?expiresMs=1", "'expiresMs' is unknown")]
     [InlineData("GET", "status?x", "'x' is unknown")]
     [InlineData("GET", "events?x", "'x' is unknown")]
