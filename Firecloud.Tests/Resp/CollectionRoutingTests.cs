@@ -77,7 +77,7 @@ public sealed class CollectionRoutingTests
         {
             await RespMemoryTests.WaitUntilAsync(() => hot.Contains(flat), "the key is hot");
             // Edits that never end keep the key hot, however the clients are scheduled.
-            for (var i = 0; i < 3; i++)
+            for (var i = 0; i < 4; i++)
                 hot.BeginEdit(flat);
         }
         Volatile.Write(ref isHot, true);
@@ -114,7 +114,7 @@ public sealed class CollectionRoutingTests
     public void Collection_is_hot_only_while_its_edits_keep_overlapping()
     {
         var hot = new HotCollections();
-        List<int?> edits = [hot.BeginEdit(Tree), hot.BeginEdit(Tree)];
+        List<int?> edits = [hot.BeginEdit(Tree), hot.BeginEdit(Tree), hot.BeginEdit(Tree)];
         Assert.False(hot.Contains(Tree));
         edits.Add(hot.BeginEdit(Tree));
         edits.ForEach(hot.EndEdit);

@@ -13,7 +13,7 @@ internal sealed class HotCollections
     // An edit that overlaps another one raises the score of its key, and any other edit lowers it by 1. A chance overlap therefore
     // does not make a key hot, and a key stays hot between two groups, when no edit is in flight.
     private const int OverlapScore = 2;
-    private const int MinHotScore = 4;
+    private const int MinHotScore = 6;
     private const int MaxScore = 64;
 
     private readonly Lock _lock = new();
