@@ -30,6 +30,8 @@ public sealed class CollectionRoutingTests
         Assert.Equal(":8", await RunWithoutHintAsync("HINCRBY tree 7 1"));
         Assert.Equal(":1 :9 :1", await RunWithoutHintAsync("INCR a;HINCRBY tree 7 1;INCR b"));
         Assert.Equal(":2 :10", await RunWithoutHintAsync("INCR a;HINCRBY tree 7 1"));
+        Assert.Equal("\"10\"", await RunWithoutHintAsync("HGET tree 7"));
+        Assert.Equal(":200 :2 :1", await RunWithoutHintAsync("HLEN tree;INCR b;HDEL tree 8"));
         Assert.Equal(":11 :3 :1", await RunWithoutHintAsync("HINCRBY tree 7 1;INCR a;DEL tree"));
 
         async Task<string> RunWithoutHintAsync(string lines)
@@ -63,6 +65,49 @@ public sealed class CollectionRoutingTests
         await client.ExecuteAsync("WATCH", "tree");
         Assert.Equal("[:2, :1]", (await client.PipelineAsync(exec))[^1]);
         Assert.Matches("^-WRONGTYPE", await client.ExecuteAsync("SADD", "tree", "x"));
+    }
+
+    [Fact]
+    public async Task Long_read_keeps_its_position_in_a_pipeline_an_EXEC_and_a_script()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("scripts.max-time = 60 s", 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync(["RPUSH", "tree", .. Enumerable.Repeat("x", 20_000)]);
+        string[][] commands =
+        [
+            ["RPUSH", "tree", "y"],
+            ["LRANGE", "tree", "0", "-1"],
+            ["RPOP", "tree"],
+        ];
+        var expected = $":20001, [{string.Concat(Enumerable.Repeat("\"x\", ", 20_000))}\"y\"], \"y\"";
+        var commits = cluster.Node(0).Counters.Transactions!.Commits;
+
+        Assert.Equal(expected, string.Join(", ", await client.PipelineAsync(commands)));
+        Assert.InRange(cluster.Node(0).Counters.Transactions!.Commits - commits, 2, long.MaxValue); // The read ran alone.
+        Assert.Equal(
+            $"[{expected}]",
+            (
+                await client.PipelineAsync([
+                    ["MULTI"],
+                    .. commands,
+                    ["EXEC"],
+                ])
+            )[^1]
+        );
+        Assert.Equal(":20000", await client.EvalAsync("return #redis.call('LRANGE', KEYS[1], 0, -1)", "tree"));
+    }
+
+    [Fact]
+    public async Task Tracking_client_is_notified_when_another_client_edits_a_tree()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", SmallPages, [1]);
+        await using var writer = await cluster.ConnectAsync();
+        await using var client = await cluster.ConnectAsync(protocol: 3);
+        await client.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST");
+        await FillAsync(writer, "HSET", "tree", 200);
+        Assert.Matches("invalidate.*tree", await client.ReadAsync());
+        await writer.ExecuteAsync("HDEL", "tree", "7");
+        Assert.Matches("invalidate.*tree", await client.ReadAsync());
     }
 
     [Fact]
