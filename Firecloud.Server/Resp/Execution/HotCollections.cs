@@ -10,7 +10,7 @@ internal sealed class HotCollections
 {
     private const int SlotCount = 1 << 14;
 
-    // An edit that overlaps another one raises the score of its key, and any other edit lowers it by 1. A chance overlap therefore
+    // An edit that overlaps another raises the score of its key, and any other edit lowers it by 1. A chance overlap therefore
     // does not make a key hot, and a key stays hot between two groups, when no edit is in flight.
     private const int OverlapScore = 2;
     private const int MinHotScore = 6;

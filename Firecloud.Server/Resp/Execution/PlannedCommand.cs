@@ -76,7 +76,7 @@ internal sealed class PlannedCommand : StoreCommand
         return phase;
     }
 
-    /// <summary>Fetches the pages of a phase. Other commands may need them, so the end of the connection cancels no get.</summary>
+    /// <summary>Fetches the pages of a phase. Other commands may need them, so a disconnect cancels no get.</summary>
     public Task FetchAsync(Phase phase) =>
         phase == Phase.LongOperation
             ? Task.CompletedTask
