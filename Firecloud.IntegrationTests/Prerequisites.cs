@@ -9,6 +9,7 @@ namespace Firecloud.IntegrationTests;
 /// <summary>Something that a test needs in addition to the .NET SDK. <c>scripts/test.sh</c> lists the Debian packages.</summary>
 internal enum Needs
 {
+    Celery,
     Chromium,
     Containers,
     Curl,
@@ -23,6 +24,7 @@ internal enum Needs
     PythonRedis,
     Redis,
     Root,
+    Sidekiq,
     Strace,
     Systemd,
 }
@@ -59,6 +61,7 @@ internal static class Prerequisites
     private static string? Check(Needs need) =>
         need switch
         {
+            Needs.Celery => Find("python3") ?? Run(SystemPython, "-I", "-c", "import celery, redis"),
             Needs.Chromium => Find("chromium"),
             Needs.Containers => CheckContainers(),
             Needs.Curl => Find("curl"),
@@ -73,6 +76,7 @@ internal static class Prerequisites
             Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
             Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
             Needs.Root => Environment.IsPrivilegedProcess ? null : "Root privileges are required.",
+            Needs.Sidekiq => Find("ruby", "sidekiq"),
             Needs.Strace => Find("strace"),
             Needs.Systemd => Find("systemd-analyze"),
             _ => throw new ArgumentOutOfRangeException(nameof(need)),

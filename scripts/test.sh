@@ -90,6 +90,10 @@ docker-registry docker-registry
 TABLE
     /usr/bin/python3 -c "import redis" 2> /dev/null || print_line python3-redis
     compgen -G "/usr/share/fonts/*/*" > /dev/null || print_line fonts-liberation
+    if [[ "$filter" == "Category=Soak" ]]; then
+        /usr/bin/python3 -c "import celery" 2> /dev/null || print_line python3-celery
+        command -v sidekiq > /dev/null || print_line ruby-sidekiq
+    fi
 }
 
 # RUNLEVEL=1 prevents a package from starting its service.

@@ -26,7 +26,11 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
-            var blocks = CodeSamples.ReadMarked("Firecloud.Tests", Path.GetFileName(path));
+            // A guide that has the name of a sample shows that sample's program.
+            var program = Path.Combine(Command.Root, "samples", Path.GetFileNameWithoutExtension(path), "Program.cs");
+            var blocks = File.Exists(program)
+                ? [File.ReadAllText(program)]
+                : CodeSamples.ReadMarked("Firecloud.Tests", Path.GetFileName(path));
             Assert.True(blocks.Count > 0, $"No source file in Firecloud.Tests/Docs has a code sample for {path}.");
             Assert.Equal(blocks, CodeSamples.ReadMarkdown(path));
         }

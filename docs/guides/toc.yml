@@ -20,6 +20,8 @@
   href: watch.md
 - name: Publish and subscribe
   href: publish-subscribe.md
+- name: Background jobs with Hangfire
+  href: hangfire.md
 - name: ASP.NET Core sessions
   href: sessions.md
 - name: Data Protection keys

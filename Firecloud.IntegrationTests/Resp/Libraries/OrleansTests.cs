@@ -71,6 +71,43 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
             );
     }
 
+    // All reminders of a service are in one sorted set, from which each silo reads its ranges.
+    [Fact, Trait("Category", "Soak")]
+    public async Task Orleans_keeps_100000_reminders_when_the_master_is_killed()
+    {
+        const int Reminders = 100_000;
+        var (cluster, service, clock) = (await shared.HealthyAsync(), $"orleans-{Guid.NewGuid():N}", Stopwatch.StartNew());
+        using var first = await StartSiloAsync(service, shared.RespPorts);
+        var (factory, table) = (
+            first.Services.GetRequiredService<IGrainFactory>(),
+            first.Services.GetRequiredService<IReminderTable>()
+        );
+        await factory.GetGrain<ICounterGrain>(0).StartReminderAsync();
+        await Parallel.ForAsync(1, Reminders, new ParallelOptions { MaxDegreeOfParallelism = 256 }, async (i, _) =>
+        {
+            if (i == Reminders / 2)
+                await cluster.Node(0).KillAsync();
+            var reminder = new ReminderEntry
+            {
+                GrainId = factory.GetGrain<ICounterGrain>(i).GetGrainId(),
+                ReminderName = "daily",
+                StartAt = DateTime.UtcNow.AddDays(1),
+                Period = TimeSpan.FromDays(1),
+            };
+            await RetryAsync(() => table.UpsertRow(reminder));
+        });
+        output.WriteLine($"The reminders were stored after {clock.Elapsed}.");
+        await first.StopAsync();
+
+        // The new silo must load the table to find the frequent reminder.
+        using var second = await StartSiloAsync(service, shared.RespPorts[2..]);
+        var grain = second.Services.GetRequiredService<IGrainFactory>().GetGrain<ICounterGrain>(0);
+        await Poll.UntilAsync(async () => await grain.GetTicksAsync() > 0, "The reminder did not fire.");
+        var stored = (await second.Services.GetRequiredService<IReminderTable>().ReadRows(0, 0)).Reminders;
+        Assert.Equal(Enumerable.Range(0, Reminders), stored.Select(reminder => (int)reminder.GrainId.GetIntegerKey()).Order());
+        await second.StopAsync();
+    }
+
     private static async Task AssertBothSilosAreActiveAsync(params IHost[] silos)
     {
         var addresses = silos.Select(silo => silo.Services.GetRequiredService<ILocalSiloDetails>().SiloAddress).Order();

@@ -47,6 +47,32 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
         Task<string> GetAsync(WebApplication app, string path) => http.GetStringAsync(app.GetUrl(path));
     }
 
+    [Theory]
+    [OnFirecloud, OnRedis]
+    public async Task Output_cache_evicts_a_tag_whose_keys_exceed_the_size_limit_of_a_value(string server)
+    {
+        var redis = await servers.GetAsync(server);
+        await using var app = await StartAsync(redis.Ports[1]);
+        var store = app.Services.GetRequiredService<IOutputCacheStore>();
+        string[] keys = [.. Enumerable.Range(0, 1300).Select(i => $"{i}".PadRight(900, '/'))];
+        await Parallel.ForEachAsync(keys, new ParallelOptions { MaxDegreeOfParallelism = 32 }, (key, token) =>
+            store.SetAsync(key, [1], ["large"], TimeSpan.FromHours(1), token)
+        );
+        await UntilTaggedAsync(keys.Length);
+        Assert.NotNull(await store.GetAsync(keys[^1], CancellationToken.None));
+
+        await store.EvictByTagAsync("large", CancellationToken.None);
+
+        await UntilTaggedAsync(0);
+        Assert.All(await Task.WhenAll(keys.Select(key => store.GetAsync(key, CancellationToken.None).AsTask())), Assert.Null);
+
+        Task UntilTaggedAsync(int count) =>
+            Poll.UntilAsync(
+                async () => await redis.Database.SortedSetLengthAsync("shop:__MSOCT_large") == count,
+                $"The tag does not have {count} keys."
+            );
+    }
+
     // Every response that does not come from the cache is unique.
     private static Task<WebApplication> StartAsync(int port) =>
         WebApp.StartAsync(
