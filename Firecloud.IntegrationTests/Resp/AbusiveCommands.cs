@@ -26,6 +26,7 @@ internal static partial class AbusiveCommands
         ["large"] = ["SET", "large", LargeValue],
         ["hash"] = ["HSET", "hash", .. Enumerable.Range(0, 1000).SelectMany(i => new[] { $"{LargeValue[..1000]}{i}", "1" })],
         ["set"] = ["SADD", "set", .. Enumerable.Range(0, 4000).Select(i => $"{LargeValue[..40]}{i}")],
+        ["list"] = ["RPUSH", "list", .. Enumerable.Range(0, 4000).Select(i => $"{LargeValue[..40]}{i}")],
         ["sorted-set"] =
         [
             "ZADD",
@@ -54,7 +55,8 @@ internal static partial class AbusiveCommands
             .. spec.Subcommands.Select(name => new[] { spec.Name, name }),
         ];
         string[] keys =
-            spec.Group is "set" or "sorted-set" ? [spec.Group]
+            spec.Group is "list" or "set" or "sorted-set" ? [spec.Group]
+            : spec.Name is "SORT" or "SORT_RO" ? ["list"]
             : spec.Keys.First == 0 ? [""]
             : ["small", "large", "hash"];
         foreach (var (head, key) in heads.SelectMany(head => keys.Select(key => (head, key))))

@@ -15,6 +15,7 @@ internal static class CommandsMarkdown
     [
         ("string", "Values"),
         ("hash", "Hashes"),
+        ("list", "Lists"),
         ("set", "Sets"),
         ("sorted-set", "Sorted sets"),
         ("generic", "Keys"),
@@ -54,7 +55,8 @@ internal static class CommandsMarkdown
           know that it has lost the lock. Pass the token to the protected resource, which should reject any token lower than the highest that it has
           seen. Give each holder a unique name. Locks have their own namespace, which they share with the .NET client, so commands such as SET, DEL,
           SCAN and FLUSHALL neither see nor change them. A user's key prefixes also apply to lock names. See [Distributed locks](../guides/lock.md#lock-names).
-        - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a value can be up to 1 MiB long. The empty key is refused.
+        - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a string or an element of a
+          [collection](redis-protocol.md#collections) can be up to 1 MiB long. The empty key is refused.
         - **No Redis Cluster redirects.** Firecloud never returns MOVED or ASK. Use a standalone Redis client, not a Redis Cluster client, and
           configure one or all nodes as its endpoints.
 

@@ -22,6 +22,7 @@ internal sealed class RealRedis : IAsyncDisposable
             "redis-server",
             ["--port", $"{port}", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", .. options]
         );
+        info.Environment["LC_ALL"] = "C"; // SORT ALPHA depends on the locale.
         var redis = new RealRedis(ServerProcess.Start(info), port);
         try
         {

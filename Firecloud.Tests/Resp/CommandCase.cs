@@ -111,6 +111,7 @@ internal sealed partial class CommandCase(
                     entry.Type switch
                     {
                         "hash" => ["HGETALL", entry.Key],
+                        "list" => ["LRANGE", entry.Key, "0", "-1"],
                         "set" => ["SMEMBERS", entry.Key],
                         "zset" => ["ZRANGE", entry.Key, "0", "-1", "WITHSCORES"],
                         _ => new[] { "GET", entry.Key },

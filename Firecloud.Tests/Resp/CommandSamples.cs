@@ -58,6 +58,7 @@ internal sealed record CommandSample(string Text)
             yield return kind switch
             {
                 ValueKind.Hash => ["HSET", key, .. numbered.SelectMany(m => new[] { m.Member, m.Number })],
+                ValueKind.List => ["RPUSH", key, .. members],
                 ValueKind.Set => ["SADD", key, .. members],
                 ValueKind.SortedSet => ["ZADD", key, .. numbered.SelectMany(m => new[] { m.Number, m.Member })],
                 _ => ["SET", key, key == "@a" ? "10" : "2100"],

@@ -1,4 +1,5 @@
-// Tests the limits, the permissions and the concurrency of sets and sorted sets, and how the other interfaces show them.
+// Tests the limits, the permissions and the concurrency of collections, and how the other interfaces show them.
+using System.Globalization;
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -11,6 +12,8 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
 {
     [Theory]
     [InlineData("SPOP s")]
+    [InlineData("LMPOP 2 none l LEFT")]
+    [InlineData("RPOPLPUSH l done")]
     [InlineData("ZPOPMIN z")]
     [InlineData("ZMPOP 2 none z MAX")]
     public async Task Pop_returns_each_member_once_when_clients_of_all_nodes_compete(string pop)
@@ -18,6 +21,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         var members = Enumerable.Range(10, 30).Select(i => $"m{i}").ToArray();
         await using var admin = await fixture.ResetAsync();
         await admin.PipelineAsync(["SADD", "s", .. members], ["ZADD", "z", .. members.SelectMany(m => new[] { "1", m })]);
+        await admin.ExecuteAsync(["RPUSH", "l", .. members]);
         var responses = await Task.WhenAll(
             Enumerable
                 .Range(0, 3)
@@ -34,22 +38,105 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     [Fact]
     public async Task Commands_change_nothing_when_they_exceed_a_size_limit()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.limits.value = 4 KiB", [1]);
-        await using var client = await cluster.ConnectAsync(0);
-        // The large member leaves room for one more member of 1 byte in a set, and for none in a sorted set.
-        await client.PipelineAsync(["SADD", "large", new string('a', 4096 - 17)], ["SADD", "small", "xx"]);
-        foreach (var command in new[] { "SADD large xx", "SMOVE small large xx" })
-            Assert.Contains("longer than 4096 bytes", await RunAsync(client, command), StringComparison.Ordinal);
-        Assert.Contains(
-            "but the limit is 16384",
-            await RunAsync(client, "ZUNIONSTORE large 5 large large large large large"),
-            StringComparison.Ordinal
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "",
+            "firecloud { limits.value = 512, request-timeout = 60 s }",
+            [1]
         );
+        await using var client = await cluster.ConnectAsync(0);
+        // The set has 600 KB, but one command may write only 512 KiB.
+        foreach (var members in Enumerable.Range(0, 1200).Select(i => $"{i}".PadRight(500, 'x')).Chunk(400))
+            Assert.Equal(":400", await client.ExecuteAsync(["SADD", "large", .. members]));
+        await RunAsync(client, "RPUSH list a");
+        var (tooLong, repeats) = (new string('a', 513), string.Concat(Enumerable.Repeat(" large", 500)));
+        string[] commands =
+        [
+            $"SADD large fits {tooLong}",
+            $"RPUSH list fits {tooLong}",
+            $"LSET list 0 {tooLong}",
+            $"HSET new f {tooLong}",
+            "RENAME large list",
+            "COPY large new",
+            "SUNIONSTORE list large",
+            "SORT large ALPHA STORE list",
+            $"ZUNIONSTORE list 500{repeats}",
+        ];
+        foreach (var command in commands)
+            Assert.Matches(@"^-ERR .* key '\w+' .* the limit is \d+.* Nothing was written\. \w", await RunAsync(client, command));
         Assert.Contains("Request fewer members", await RunAsync(client, "SRANDMEMBER large -2"), StringComparison.Ordinal);
-        Assert.Equal([":1", ":1"], await client.PipelineAsync(["SCARD", "large"], ["SCARD", "small"]));
-        Assert.Equal(":1", await RunAsync(client, "SADD large x"));
-        Assert.Contains("longer than 4096 bytes", await RunAsync(client, "ZUNIONSTORE large 1 large"), StringComparison.Ordinal);
-        Assert.Equal("+set", await RunAsync(client, "TYPE large"));
+        Assert.Equal(
+            [":1200", "[\"a\"]", ":0"],
+            await client.PipelineAsync(["SCARD", "large"], ["LRANGE", "list", "0", "-1"], ["EXISTS", "new"])
+        );
+
+        // These commands stay within the limits only because they do not read the large set.
+        await client.ExecuteAsync("SADD", "small", "7".PadRight(500, 'x'), "other");
+        Assert.Equal(":1", await RunAsync(client, $"SINTERSTORE new{repeats} small"));
+        Assert.Equal("[\"other\"]", await RunAsync(client, $"SDIFF small{repeats}"));
+        Assert.Equal(":3", await RunAsync(client, $"SINTERCARD 500{repeats} LIMIT 3"));
+        Assert.Equal(":0", await RunAsync(client, "RENAMENX large list"));
+    }
+
+    [Theory]
+    [InlineData("HSET", "HDEL", "HSCAN", "HRANDFIELD")]
+    [InlineData("SADD", "SREM", "SSCAN", "SRANDMEMBER")]
+    [InlineData("ZADD", "ZREM", "ZSCAN", "ZRANDMEMBER")]
+    public async Task Scan_of_a_changing_tree_returns_each_lasting_element_at_any_node(
+        string add,
+        string remove,
+        string scan,
+        string sample
+    )
+    {
+        await using var first = await fixture.ResetAsync();
+        await using var second = await fixture.ConnectAsync(node: 1);
+        var names = await AddNumbersAsync(first, add);
+        var (seen, cursor, calls) = (new HashSet<string>(), "0", 0);
+        do
+        {
+            var page = GetStrings(await RunAsync(calls++ % 2 == 0 ? first : second, $"{scan} k {cursor} COUNT 300 MATCH *[^0]"));
+            cursor = page[0];
+            seen.UnionWith(page[1..]);
+            await first.ExecuteAsync([remove, "k", .. page[1..].Take(50)]);
+        } while (cursor != "0");
+        Assert.Equal(names.Where(name => name[^1] != '0'), seen.Order(StringComparer.Ordinal));
+        Assert.InRange(calls, 5, 11);
+
+        await using var third = await fixture.ConnectAsync(node: 2);
+        Assert.Equal(100, GetStrings(await RunAsync(third, $"{sample} k -100")).Count(names.Contains));
+        Assert.Equal(100, GetStrings(await RunAsync(third, $"{sample} k 100")).Intersect(names).Count());
+    }
+
+    [Theory]
+    [InlineData("HSET", "hash", "hashtable", "HKEYS r")]
+    [InlineData("RPUSH", "list", "quicklist", "LPOP r 3000")]
+    [InlineData("SADD", "set", "hashtable", "SPOP r 3000")]
+    [InlineData("ZADD", "zset", "skiplist", "ZRANGE r 0 -1")]
+    public async Task Generic_commands_neither_show_nor_copy_the_root_of_a_tree(
+        string add,
+        string type,
+        string encoding,
+        string read
+    )
+    {
+        await using var client = await fixture.ResetAsync();
+        await using var other = await fixture.ConnectAsync(node: 1);
+        await using var watcher = await fixture.ConnectAsync();
+        await watcher.PipelineAsync(["HELLO", "3"], ["FIRECLOUD.WATCH", "k"]);
+        var names = await AddNumbersAsync(client, add);
+
+        Assert.Equal($"""["firecloud.watch", "set", "k", [+{type}, :3000]]""", await watcher.ReadAsync());
+        Assert.Contains($"[+{type}, :3000]", await RunAsync(client, "FIRECLOUD.RANGE WITHVALUES"), StringComparison.Ordinal);
+        Assert.Equal(["0", "k"], GetStrings(await RunAsync(client, $"SCAN 0 MATCH k* TYPE {type}")));
+        Assert.Equal([encoding], GetStrings(await RunAsync(client, "OBJECT ENCODING k")));
+        Assert.InRange(int.Parse((await RunAsync(client, "MEMORY USAGE k"))[1..], CultureInfo.InvariantCulture), 48_000, 300_000);
+        foreach (
+            var command in "GET k,GETSET k v,GETDEL k,GETEX k EX 9,SET k v GET,DIGEST k,FIRECLOUD.GET k,BITOP NOT r k".Split(',')
+        )
+            Assert.StartsWith("-WRONGTYPE", await RunAsync(client, command), StringComparison.Ordinal);
+
+        Assert.Equal("+OK", await RunAsync(client, "RENAME k r"));
+        Assert.Equal(names, GetStrings(await RunAsync(other, read)).Order(StringComparer.Ordinal));
     }
 
     [Theory]
@@ -73,6 +160,12 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     [InlineData("ZRANGESTORE u:a:1 other 0 -1")]
     [InlineData("ZMPOP 2 u:a:1 other MIN")]
     [InlineData("SINTERCARD 1 other")]
+    [InlineData("LMOVE u:a:1 other LEFT LEFT")]
+    [InlineData("LMPOP 2 u:a:1 other LEFT")]
+    [InlineData("SORT u:a:1 STORE other")]
+    [InlineData("SORT u:a:1 BY LIMIT STORE other")]
+    [InlineData("SORT u:a:1 STORE u:a:2 STORE other")]
+    [InlineData("BITOP OR u:a:1 other")]
     [InlineData("SMOVE u:a:1 other m")]
     public async Task Command_is_denied_when_the_user_may_not_access_one_of_its_keys(string command)
     {
@@ -126,6 +219,17 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         else
             Assert.Throws<InvalidOperationException>(entry.GetScores);
     }
+
+    // The elements form a tree with pages, and a response with all of them is streamed in more than one part.
+    private static async Task<string[]> AddNumbersAsync(RespTestClient client, string add)
+    {
+        string[] names = [.. Enumerable.Range(0, 3000).Select(i => $"1{i:d15}")];
+        var arguments = names.SelectMany(name => Enumerable.Repeat(name, add is "HSET" or "ZADD" ? 2 : 1));
+        Assert.Equal(":3000", await client.ExecuteAsync([add, "k", .. arguments]));
+        return names;
+    }
+
+    private static string[] GetStrings(string response) => [.. response.Split('"').Where((_, i) => i % 2 == 1)];
 
     private static Task<string> RunAsync(RespTestClient client, string command) => client.ExecuteAsync(command.Split(' '));
 }

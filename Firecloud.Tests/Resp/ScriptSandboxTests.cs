@@ -129,7 +129,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)] // The buffer has the size of a hash part, but is not one.
     [InlineData("redis.call('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
     [InlineData("redis.call('APPEND', KEYS[1], ('x'):rep(2^20))", "firecloud.limits.value")]
-    [InlineData("for i = 1, 2 do redis.call('HSET', KEYS[1] .. 1, i, ('x'):rep(53e4)) end", "firecloud.limits.value")]
+    [InlineData("local half = ('x'):rep(53e4) redis.call('HSET', KEYS[1] .. 1, half, half)", "firecloud.limits.value")]
     [InlineData("redis.call('PUBLISH', 'c', ('x'):rep(2^20 + 1))", "firecloud.limits.value")]
     [InlineData("redis.call('SADD', KEYS[1] .. 1, 'x') redis.call('SRANDMEMBER', KEYS[1] .. 1, -1e9)", "firecloud.limits.value")]
     [InlineData("redis.call('SET', string.rep('k', 1e5), 'x')", "firecloud.limits.key")]

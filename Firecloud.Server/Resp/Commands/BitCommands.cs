@@ -1,3 +1,4 @@
+using System.Collections;
 using System.Numerics;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
@@ -12,6 +13,7 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class BitCommands
 {
     private const string Group = "string";
+    private const int MaxCombinedBytes = 64 << 20;
 
     public static readonly CommandSpec[] All =
     [
@@ -55,7 +57,58 @@ internal static class BitCommands
                 "Returns the position of the first bit that has the given value, or -1 if there is none. If `end` is omitted, the value is treated as padded with zeros on the right.",
             Plan = BitPosition,
         },
+        new("BITOP", -4, CommandFlags.Write)
+        {
+            Syntax = "AND | OR | XOR | NOT destination key [key …]",
+            Group = Group,
+            Since = "2.6.0",
+            Keys = new KeyPositions(2, -1, 1),
+            Summary = "Stores the bitwise combination of values and returns its length. Shorter values are padded with zeros.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Differences = "The padded values may total 64 MiB. The operators that Redis 8.2 has added are not supported.",
+            IsExpensive = true,
+            Plan = Combine,
+        },
     ];
+
+    private static ResponseWriter Combine(CommandCall call)
+    {
+        var (isAnd, isXor, isNot) = (call.Is(1, "AND"), call.Is(1, "XOR"), call.Is(1, "NOT"));
+        if (!(isAnd || isXor || isNot || call.Is(1, "OR")))
+            return Fail($"{RespErrors.Syntax}. Use BITOP {call.Spec.Syntax}.");
+        if (isNot && call.Count > 4)
+            return Fail("ERR BITOP NOT must be called with a single source key.");
+        var gets = Array.ConvertAll(call.Arguments[3..], key => call.Submit(key, Operation.Get));
+        var (error, length) = (default(string), 0);
+        call.SubmitDependent(call[2], () =>
+        {
+            length = gets.Max(get => get.Result.Value?.Length ?? 0);
+            error = Array.Find(gets, get => get.Error is not null)?.Error;
+            if ((long)length * gets.Length > MaxCombinedBytes)
+                error ??=
+                    $"ERR BITOP would combine {gets.Length} values of {length} bytes for '{RespErrors.Excerpt(call[2])}', "
+                    + $"but the limit is {MaxCombinedBytes} bytes. Combine fewer keys at a time.";
+            if (error is not null)
+                return null;
+            var bits = gets.Select(get => new BitArray(get.Result.Value ?? []) { Length = 8 * length })
+                .Aggregate(
+                    (a, b) =>
+                        isAnd ? a.And(b)
+                        : isXor ? a.Xor(b)
+                        : a.Or(b)
+                );
+            var value = new byte[length];
+            (isNot ? bits.Not() : bits).CopyTo(value, 0);
+            return length == 0 ? Operation.Delete() : Operation.Put(value);
+        });
+        return writer =>
+        {
+            if (error is not null)
+                writer.Error(error);
+            else
+                writer.Integer(length);
+        };
+    }
 
     private static ResponseWriter SetBit(CommandCall call)
     {
@@ -154,7 +207,7 @@ internal static class BitCommands
         return call.Count <= index || unitsPerByte == 8 || call.Is(index, "BYTE");
     }
 
-    private static bool IsSet(ReadOnlySpan<byte> value, long bit) => (value[(int)(bit / 8)] >> (int)(7 - (bit % 8)) & 1) != 0;
+    public static bool IsSet(ReadOnlySpan<byte> value, long bit) => (value[(int)(bit / 8)] >> (int)(7 - (bit % 8)) & 1) != 0;
 
     private static long CountSetBits(ReadOnlySpan<byte> value, long from, long to)
     {

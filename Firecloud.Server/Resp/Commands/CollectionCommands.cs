@@ -167,7 +167,7 @@ internal static class CollectionCommands
                     else
                         writer.Error(
                             $"ERR {call.Spec.Name} would return {bytes} bytes, but the limit is {maxBytes} "
-                                + $"(firecloud.advanced.resp.max-output). Request fewer fields of '{RespErrors.Excerpt(call[1])}'."
+                                + $"(firecloud.advanced.resp.max-output). Read fewer fields of '{RespErrors.Excerpt(call[1])}'."
                         );
                 }
             );

@@ -24,6 +24,8 @@ internal static class CommandTable
         .. StringCommands.All,
         .. SubstringCommands.All,
         .. BitCommands.All,
+        .. BitFieldCommands.All,
+        .. SortCommands.All,
         .. HashCommands.All,
         .. SetCommands.All,
         .. SortedSetCommands.All,

@@ -59,12 +59,9 @@ internal static class UnsupportedCommands
             ]
         ),
         (
-            "Bit fields, HyperLogLog and geospatial indexes",
+            "HyperLogLog and geospatial indexes",
             "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",
             [
-                "BITOP",
-                "BITFIELD",
-                "BITFIELD_RO",
                 "PFADD",
                 "PFCOUNT",
                 "PFMERGE",
@@ -80,11 +77,7 @@ internal static class UnsupportedCommands
                 "GEORADIUSBYMEMBER_RO",
             ]
         ),
-        (
-            "Sorting and multi-database operations",
-            "Firecloud has a single database and does not sort on request. To replace SORT, use a sorted set or sort in the client.",
-            ["SORT", "SORT_RO", "MOVE", "SWAPDB"]
-        ),
+        ("Multi-database operations", "Firecloud has a single database. Use key prefixes and RENAME.", ["MOVE", "SWAPDB"]),
         (
             "Replication and persistence",
             "Firecloud manages replication itself and persists every write on a quorum before it responds. To create a backup, run 'firecloud backup'.",

@@ -55,8 +55,14 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
     {
         var isElement = _elements.Count > 0;
         Write((isElement ? _elements : _calls).Dequeue(), step, isElement);
-        for (; writer.HasPending; writer.WritePending())
+        while (writer.HasPending)
+        {
             await output.FlushIfFullAsync();
+            await RespConnection.LeaveEventLoop();
+            step = await connection.Account.BeginStepAsync();
+            writer.WritePending();
+            step.End(writer.BytesWritten);
+        }
         // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that the
         // client is not charged for both copies.
         if (_calls.Count + _elements.Count == 0)

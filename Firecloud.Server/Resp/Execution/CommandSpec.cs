@@ -55,6 +55,9 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     /// </summary>
     public int CountAt { get; init; }
 
+    /// <summary>Gets the function that finds further keys among the command's options, or null.</summary>
+    public Func<byte[][], IEnumerable<byte[]>>? FindInOptions { get; init; }
+
     /// <summary>Gets a value indicating whether the command has no keys.</summary>
     public bool IsEmpty => First == 0 && CountAt == 0;
 
@@ -65,6 +68,8 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
         var last = Last < 0 ? arguments.Length + Last : Math.Min(Last, arguments.Length - 1);
         for (var i = First; First > 0 && i <= last; i += Step)
             yield return arguments[i];
+        foreach (var key in FindInOptions?.Invoke(arguments) ?? [])
+            yield return key;
         if (
             CountAt == 0
             || CountAt >= arguments.Length
@@ -226,7 +231,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             yield return "fast";
         if (Flags.HasFlag(CommandFlags.Blocking))
             yield return "blocking";
-        if (Keys.CountAt > 0)
+        if (Keys.CountAt > 0 || Keys.FindInOptions is not null)
             yield return "movablekeys";
     }
 }
