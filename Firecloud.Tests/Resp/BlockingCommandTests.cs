@@ -206,6 +206,30 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         Assert.Matches("^-(NOQUORUM|TIMEDOUT) BLPOP", await ReadWhileTickingAsync(refused));
     }
 
+    [Fact]
+    public async Task Refused_pop_is_repeated_until_the_quorum_returns()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 50 s", [1, 1, 1]);
+        await using RespTestClient client = await cluster.ConnectAsync(1),
+            other = await cluster.ConnectAsync(1);
+        await client.ExecuteAsync("ZADD", "queue", "1", "a");
+        await cluster.PartitionAsync([1], [0, 2]);
+        await cluster.UntilAsync(1, status => !status.Serving);
+        var response = client.ExecuteAsync("BZPOPMIN", "queue", "0.001");
+        await UntilAsync(() => cluster.Resp(1).Clients.Any(c => c.Session.LastCommand == "bzpopmin"));
+        Assert.Matches("^-NOQUORUM", await other.ExecuteAsync("ZPOPMIN", "queue"));
+        await cluster.PartitionAsync([1], [0, 2], heal: true);
+        Assert.Equal("""["queue", "a", "1"]""", await response);
+    }
+
+    [Fact]
+    public async Task Blocked_connection_is_closed_when_its_input_exceeds_the_query_buffer()
+    {
+        var client = await BlockAsync("BLPOP @ 0");
+        await client.SendAsync(new byte[_server.Settings.MaxQueryBytes + 1]);
+        Assert.Null(await client.ReadAsync());
+    }
+
     private string Bind(string text) => text.Replace("@", _key, StringComparison.Ordinal);
 
     private byte[] Encode(string commands) =>

@@ -16,5 +16,5 @@ builder.Services.AddHangfireServer();
 
 var app = builder.Build();
 app.UseHangfireDashboard();
-app.MapPost("/greet/{name}", (string name, IBackgroundJobClient jobs) => jobs.Enqueue(() => Console.WriteLine($"Hello, {name}")));
+app.MapPost("/hello/{name}", (string name, IBackgroundJobClient jobs) => jobs.Enqueue(() => Console.WriteLine($"Hello, {name}")));
 app.Run();

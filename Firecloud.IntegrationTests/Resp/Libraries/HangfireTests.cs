@@ -89,7 +89,7 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
         await UntilLoggedAsync("Application started");
 
         using var browser = new HttpClient();
-        using var response = await browser.PostAsync($"{url}/greet/Ada", null);
+        using var response = await browser.PostAsync($"{url}/hello/Ada", null);
         await UntilLoggedAsync("Hello, Ada");
         var page = await browser.GetStringAsync($"{url}/hangfire/jobs/details/{await response.Content.ReadAsStringAsync()}");
         Assert.Contains("Hello, Ada", page, StringComparison.Ordinal);
