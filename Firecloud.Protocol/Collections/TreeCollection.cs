@@ -146,7 +146,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public TreeCollection Clear() => new(key, type, null, pages);
 
-    /// <summary>Removes existing elements from a hash, set or sorted set, and adds elements whose names are then unused.</summary>
+    /// <summary>Removes existing elements from a hash, set or sorted set, and adds others whose names are then unused.</summary>
     public TreeCollection Replace(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added)
     {
         var changes = new List<TreeChange>[_indexes.Length];

@@ -160,7 +160,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         await using var client = await fixture.ConnectAsync();
         var (first, second) = (NewKey(), NewKey());
         const string Writes = "for _, key in ipairs(KEYS) do redis.call('SET', key, 1) end";
-        var expected = $"^-ERR EVAL: .*{reason}.* Nothing was written\\.$";
+        var expected = $"^-ERR EVAL: .*{reason}.* Nothing was written\\.( Split the element, .*)?$";
         Assert.Matches(expected, await client.EvalAsync($"{Writes} {body}", first));
         Assert.Matches(expected, await client.EvalAsync($"{Writes} pcall(function() {body} end)", first, second));
         Assert.Matches(expected, await client.EvalAsync($"{Writes} xpcall(function() {body} end, type)", first));
