@@ -27,7 +27,7 @@ public sealed class PageBalanceTests : IDisposable
             if (kind == "disk" && step % 200 == 0)
             {
                 store.Dispose();
-                store = _fixture.Open();
+                store = _fixture.Open(kind);
             }
             var expected = keys.Select(each => (Key: each, Pages: CountGarbage(store, each))).Where(e => e.Pages > 0).ToList();
             Assert.Equal(expected, store.GetGarbage([]));
