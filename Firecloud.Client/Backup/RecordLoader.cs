@@ -136,8 +136,11 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var (builder, restore) = (new TreeBuilder(_cluster.Limits), new TreeRestore(client.Transactions.Context, key));
         BackupRegistration? registration = null;
         var put = first.ToPut();
-        var pagePuts = BuildPagesAsync().Select(restore.CreatePagePut).Select(page => (page.Key, Mark(page.Operation, first)));
-        await WriteAllAsync(pagePuts, new ProgressStep("pages", null)).ConfigureAwait(false);
+        var pages = BuildPagesAsync().GetAsyncEnumerator(CancellationToken.None);
+        await using var disposal = pages.ConfigureAwait(false);
+        // A writer for each small list would cost more than the list itself.
+        if (await pages.MoveNextAsync().ConfigureAwait(false))
+            await WriteAllAsync(CreatePagePutsAsync(), new ProgressStep("pages", null)).ConfigureAwait(false);
         var needsCommit = registration is not null || builder.Pages.Count > 0;
         return new RootPut(Mark(put, first)) { ElementBytes = elementBytes, CommitAsync = needsCommit ? CommitAsync : null };
 
@@ -171,6 +174,16 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             put = put with { Value = builder.EncodeRoot(restore.TreeId) };
             while (TakePage() is { } page)
                 yield return page;
+        }
+
+        async IAsyncEnumerable<(Key, Operation)> CreatePagePutsAsync()
+        {
+            do
+            {
+                step.Add(0, 0);
+                var page = restore.CreatePagePut(pages.Current);
+                yield return (page.Key, Mark(page.Operation, first));
+            } while (await pages.MoveNextAsync().ConfigureAwait(false));
         }
 
         // The pages of a lost cell need no protection, because no collector can read the key before its marked put.
