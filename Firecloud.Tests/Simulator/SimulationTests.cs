@@ -164,6 +164,22 @@ public sealed class SimulationTests
         Assert.True(Enum.GetNames<GroupEvent>().All(name => coverage.Counts[name] >= 3), $"Coverage is too low: {coverage}");
     }
 
+    [Fact]
+    public void Simulation_finds_no_violation_and_covers_every_tree_event_when_a_run_has_collections()
+    {
+        var coverage = new TransactionCoverage();
+        foreach (var swarm in TreeSwarms.All)
+        {
+            for (var seed = 0ul; seed < (swarm == TreeSwarms.Races ? 30ul : 15ul); seed++)
+            {
+                var result = new Simulation(seed, swarm).Run();
+                Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+                coverage.Add(result.Simulation);
+            }
+        }
+        Assert.True(Enum.GetNames<TreeEvent>().All(name => coverage.Counts[name] > 0), $"Coverage is too low: {coverage}");
+    }
+
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 

@@ -20,6 +20,11 @@ internal sealed class CommandGenerator(Simulation simulation)
 
     public SimCommand CreatePlain(Key key, Operation operation) => Declare(new SimCommand(simulation, [new(key, operation)]));
 
+    public SimCommand CreateRead(Key key) =>
+        simulation.Keys.Contains(key)
+            ? CreatePlain(key, Operation.Get)
+            : Declare(new SimCommand(simulation, [simulation.Transactions!.Trees!.Steps.Read(key)]));
+
     /// <summary>Creates commands that a connection receives together.</summary>
     /// <param name="connection">The connection.</param>
     /// <param name="watch">A successful WATCH, on which the last command then depends, or null.</param>
@@ -34,15 +39,14 @@ internal sealed class CommandGenerator(Simulation simulation)
     private SimCommand Create(SimConnection connection, Key[] keys, SimCommand? watch)
     {
         var isScript = _random.Chance(simulation.Options.ScriptRate);
+        var steps = simulation.Transactions!.Trees?.Steps.Choose(connection.MayWrite);
         if (!isScript && watch is null && !_random.OneIn(3))
-            return CreatePlain(_random.Pick(keys), ChooseOperation(connection, isLast: true));
-        var steps = new CommandStep[isScript ? _random.Next(2, simulation.Keys.Length + 2) : _random.Next(1, 4)];
-        for (var i = 0; i < steps.Length; i++)
         {
-            var isLast = i == steps.Length - 1;
-            var operation = isScript && !isLast && !_random.OneIn(3) ? Operation.Get : ChooseOperation(connection, isLast);
-            steps[i] = new CommandStep(isScript && i > 0 && !_random.OneIn(4) ? null : _random.Pick(keys), operation);
+            return steps is null
+                ? CreatePlain(_random.Pick(keys), ChooseOperation(connection, isLast: true))
+                : Declare(new SimCommand(simulation, steps) { NeedsLock = !steps[0].Operation.IsRead && _random.OneIn(2) });
         }
+        steps ??= ChooseSteps(connection, keys, isScript);
         var command = new SimCommand(simulation, steps)
         {
             Watch = watch,
@@ -64,6 +68,18 @@ internal sealed class CommandGenerator(Simulation simulation)
         if (!_random.OneIn(6))
             command.Keys.Add(new KeyUse(steps[0].Key!.Value, connection.MayWrite && _random.OneIn(2), NeedsValue: true));
         return command;
+    }
+
+    private CommandStep[] ChooseSteps(SimConnection connection, Key[] keys, bool isScript)
+    {
+        var steps = new CommandStep[isScript ? _random.Next(2, simulation.Keys.Length + 2) : _random.Next(1, 4)];
+        for (var i = 0; i < steps.Length; i++)
+        {
+            var isLast = i == steps.Length - 1;
+            var operation = isScript && !isLast && !_random.OneIn(3) ? Operation.Get : ChooseOperation(connection, isLast);
+            steps[i] = new CommandStep(isScript && i > 0 && !_random.OneIn(4) ? null : _random.Pick(keys), operation);
+        }
+        return steps;
     }
 
     private static SimCommand Declare(SimCommand command)

@@ -27,7 +27,7 @@ internal static class GroupHistory
         var workload = simulation.Transactions!.Groups!;
         var commands = workload.Commands.FindAll(command => command.MayHaveEffect);
         var watches = commands.Select(command => command.Watch).OfType<SimCommand>().ToList();
-        var operations = commands.ToDictionary(c => c, c => c.GetOperations().Select(SimHistory.ToHistory).ToList());
+        var operations = commands.ToDictionary(c => c, c => c.GetHistory());
         // Messages keep their order only while no lock is lost.
         if (simulation.Options.FaultFreeLatencyLimitMs > 0)
             AddMessages(workload.Published, operations);

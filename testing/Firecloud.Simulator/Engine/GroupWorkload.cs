@@ -110,6 +110,13 @@ internal sealed class GroupWorkload(Simulation simulation)
         }
     }
 
+    /// <summary>Reads a key as a user without write rights, whose group delays no writer.</summary>
+    public void StartRead(Key key)
+    {
+        if (_random.Pick(simulation.Nodes) is { IsUp: true } node)
+            Connect(node, mayWrite: false).Enqueue(() => [_generator.CreateRead(key)], _ => { });
+    }
+
     public SimConnection Connect(SimNode node, bool mayWrite)
     {
         var host = _hosts.Find(other => other.Node == node && other.IsAlive);
@@ -125,7 +132,7 @@ internal sealed class GroupWorkload(Simulation simulation)
             commands =>
             {
                 if (commands.Find(command => command.Result is { Kind: ResultKind.Unknown }) is { Keys: [var use, ..] })
-                    connection.Enqueue(() => [_generator.CreatePlain(use.Key, Operation.Get)], _ => { });
+                    connection.Enqueue(() => [_generator.CreateRead(use.Key)], _ => { });
             }
         );
 

@@ -55,7 +55,7 @@ internal static class PacketFormatter
 
     private static string FormatItem(ReplicaItem i) =>
         i.Record is not null
-            ? $"{i.Operation} #{i.CallId} {i.Key} {Format(i.Record)}"
+            ? $"{i.Operation} #{i.CallId} {PageInvariants.Format(i.Key)} {Format(i.Record)}"
             : $"{i.Operation} #{i.CallId} {(i.Key.Length > 0 ? i.Key : "")} {i.Ballot}";
 
     private static string FormatItem(ReplicaResponseItem i) =>
@@ -68,7 +68,8 @@ internal static class PacketFormatter
         };
 
     private static string Format(Request r) =>
-        $"{r.Id} attempt {r.Attempt} {r.Key} {Format(r.Operation)} ballot {r.FirstAttemptBallot} floor {r.Floor} {r.Mode}";
+        $"{r.Id} attempt {r.Attempt} {PageInvariants.Format(r.Key)} {Format(r.Operation)} "
+        + $"ballot {r.FirstAttemptBallot} floor {r.Floor} {r.Mode}";
 
     private static string Format(Reply r) =>
         $"{r.Id} attempt {r.Attempt} {r.Status} {r.Ballot} chosen {r.Chosen}"

@@ -1,12 +1,20 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Checked = Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>One operation of a <see cref="SimCommand"/>.</summary>
 /// <param name="Key">The key, or null if a script derives the key from the last value that it has read.</param>
 /// <param name="Operation">The operation.</param>
-internal readonly record struct CommandStep(Key? Key, Operation Operation);
+internal readonly record struct CommandStep(Key? Key, Operation Operation)
+{
+    /// <summary>Gets the function that converts the result of an operation on a collection, or null for other keys.</summary>
+    public Func<OperationResult, Checked.Operation>? ToHistory { get; init; }
+
+    /// <summary>Gets the function that creates an operation that depends on the results of earlier steps, or null.</summary>
+    public Func<Operation>? Recreate { get; init; }
+}
 
 /// <summary>A simulated command, script, WATCH or EXEC, which records the results of its latest evaluation.</summary>
 /// <param name="simulation">The simulation run.</param>
@@ -16,10 +24,13 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
     private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
     private static readonly OperationResult LimitExceeded = OperationResult.Refused(RefusalCode.BadRequest, "A limit was hit.");
 
-    private readonly List<(Key Key, Operation Operation, OperationResult Result)> _results = [];
+    private readonly List<(Key Key, Operation Operation, OperationResult Result, Checked.Operation? Converted)> _results = [];
     private bool _hasGuessed;
 
     public IReadOnlyList<CommandStep> Steps => steps;
+
+    public override IEnumerable<(Key Key, Operation Operation)> Operations =>
+        MayUseAnyKey ? [] : steps.Select(step => (step.Key!.Value, step.Operation));
 
     /// <summary>Gets the WATCH whose key must not have changed, or null.</summary>
     public SimCommand? Watch { get; init; }
@@ -70,8 +81,12 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
     public void SetDirectResult(in OperationResult result)
     {
         _results.Clear();
-        _results.Add((steps[0].Key!.Value, IsWatch ? Operation.Get : steps[0].Operation, result));
+        var step = steps[0];
+        _results.Add((step.Key!.Value, IsWatch ? Operation.Get : step.Operation, result, step.ToHistory?.Invoke(result)));
     }
+
+    /// <summary>Records that the direct operation had no effect, and must run again in a group.</summary>
+    public void DiscardDirectResult() => _results.Clear();
 
     /// <summary>Records that the client has received a result.</summary>
     public void Return(in OperationResult result)
@@ -81,6 +96,8 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         var isApplied = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
         if (isApplied && _results.Count == 0)
             throw new InvariantViolationException($"The {this} succeeded without a complete evaluation.");
+        if (result.Message?.Contains("corrupt collection", StringComparison.Ordinal) == true)
+            throw new InvariantViolationException($"A collection is corrupt: {this}");
         if (DeliveryCount != (isApplied && HasMessage ? 1 : 0))
             throw new InvariantViolationException($"The message of the {this} was delivered {DeliveryCount} times.");
         Workload.Count(GroupEvent.RightGuesses, isApplied && _hasGuessed);
@@ -108,9 +125,10 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
             yield break;
         }
         var value = default(byte[]);
-        foreach (var (index, (fixedKey, operation)) in steps.Index())
+        foreach (var (index, step) in steps.Index())
         {
-            var key = fixedKey ?? simulation.Keys[(index + (value?.Sum(digit => digit) ?? 0)) % simulation.Keys.Length];
+            var operation = step.Recreate?.Invoke() ?? step.Operation;
+            var key = step.Key ?? simulation.Keys[(index + (value?.Sum(digit => digit) ?? 0)) % simulation.Keys.Length];
             _hasGuessed |= !workspace.Contains(key);
             if ((workspace.WantsHints || PrefersHints) && !workspace.Contains(key))
             {
@@ -119,8 +137,15 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
                 workspace.Guess(key, peek.Results[0]);
                 Workload.Count(GroupEvent.Hints);
             }
-            var result = workspace.Run(key, operation);
-            _results.Add((key, operation, result));
+            OperationResult result;
+            while (workspace.TryRun(key, operation, out result) is { } fetch)
+            {
+                if (!simulation.IsHealed && simulation.Random.OneIn(operation.IsRead ? 3 : 20))
+                    yield return SimPhaseRunner.Stall; // Lets garbage collection overtake the read.
+                yield return fetch;
+            }
+            simulation.Transactions!.Trees?.Count(TreeEvent.OvertakenReads, workspace.TreeFailure?.AbsentPage is null ? 0 : 1);
+            _results.Add((key, operation, result, step.ToHistory?.Invoke(result)));
             var isDeclaredRead = MayUseAnyKey && Keys.Exists(use => use.Key == key && !use.MayWrite);
             Workload.Count(GroupEvent.Upgrades, isDeclaredRead && !operation.IsRead);
             value = result.ValueKnown ? result.Value : value;
@@ -135,14 +160,20 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         simulation.Log?.Add($"{simulation.NowMs, 7} {this} is evaluated: {FormatResults()}");
     }
 
-    /// <summary>Returns the operations of the latest evaluation, with the results that it saw.</summary>
+    /// <summary>Returns the latest evaluation's operations on strings, with the results that it saw.</summary>
     public IEnumerable<ClientOperation> GetOperations() =>
-        _results.Select(step => new ClientOperation(-1, Connection, step.Key, step.Operation)
-        {
-            CalledAt = CalledAt,
-            ReturnedAt = ReturnedAt ?? CalledAt,
-            Result = step.Result,
-        });
+        _results
+            .Where(step => step.Converted is null)
+            .Select(step => new ClientOperation(-1, Connection, step.Key, step.Operation)
+            {
+                CalledAt = CalledAt,
+                ReturnedAt = ReturnedAt ?? CalledAt,
+                Result = step.Result,
+            });
+
+    /// <summary>Returns all operations of the latest evaluation. Those of each key are in order.</summary>
+    public List<Checked.Operation> GetHistory() =>
+        [.. GetOperations().Select(SimHistory.ToHistory), .. _results.Select(step => step.Converted).OfType<Checked.Operation>()];
 
     public override string ToString() =>
         $"command {CalledAt} of connection {Connection} ("
@@ -154,7 +185,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         var (key, watched) = (Watch!.Steps[0].Key!.Value, Watch.Result!.Value);
         if (!workspace.HasChangedSince(key, watched))
         {
-            _results.Add((key, Operation.Get, watched with { Version = RecordVersion.None }));
+            _results.Add((key, Operation.Get, watched with { Version = RecordVersion.None }, null));
             return false;
         }
         Workload.Count(GroupEvent.FailedWatches);

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -44,7 +45,9 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             var commands = create();
             commands.ForEach(command => command.OnCalled(id));
             Workload.Commands.AddRange(commands);
-            var isDirect = commands is [{ Steps.Count: 1, Watch: null, AbortsAfter: 0, HasMessage: false }];
+            var isDirect =
+                commands is [{ Steps.Count: 1, Watch: null, AbortsAfter: 0, HasMessage: false } only]
+                && !CollectionOperation.NeedsGroup(only.Steps[0].Operation);
             Run(commands, isDirect, () =>
             {
                 finished(commands);
@@ -96,9 +99,17 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         Workload.Count(GroupEvent.DirectCommands);
         host.Run([phase], () =>
         {
-            command.SetDirectResult(phase.Results[0]);
-            command.Return(phase.Results[0]);
-            WriteToFence = phase.Results[0].UnknownWrite;
+            var (result, read) = (phase.Results[0], command.Steps[0].Operation as CollectionOperation);
+            if (result.Outcome == Outcome.NeedsTree || (read is not null && ValueKinds.IsTree(result.ValueKind)))
+            {
+                simulation.Transactions!.Trees!.Count(TreeEvent.EditsThatNeedTrees, read is null ? 1 : 0);
+                command.DiscardDirectResult();
+                Submit([command], finished);
+                return;
+            }
+            command.SetDirectResult(read?.ReadFlat(result) ?? result);
+            command.Return(result);
+            WriteToFence = result.UnknownWrite;
             finished();
         });
     }

@@ -47,7 +47,10 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
                 Finished = finished,
                 MayStop = false,
                 // A simulated loss yields no UnknownWrite, so it suits only the writes that need no fence by the connection.
-                MayLoseReply = request => request.Operation.Step is not null || TransactionKeys.IsSlot(request.Key.Span),
+                MayLoseReply = request =>
+                    request.Operation.Step is not null
+                    || TransactionKeys.IsSlot(request.Key.Span)
+                    || PageKeys.Contains(request.Key.Span),
             }
         );
 

@@ -34,6 +34,7 @@ internal static class SimHistory
         if (simulation.Transactions is not { } transactions)
             return LinearizabilityChecker.Check(history, options);
         history.AddRange(transactions.Steps.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)));
+        history.AddRange(transactions.Trees?.History ?? []);
         var all = history.Select(HistoryTransaction.Of).Concat(transactions.All.SelectMany(t => t.ToHistory()));
         return SerializabilityChecker.Check(transactions.Groups is null ? all : GroupHistory.AddCommands(simulation, all));
     }

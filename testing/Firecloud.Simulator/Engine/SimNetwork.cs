@@ -130,6 +130,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
             _recoveryNonces[from] = recovery.Nonce;
         simulation.Invariants?.OnMessageSent(message);
         simulation.Cells?.Invariants.OnMessageSent(from, message);
+        simulation.Transactions?.Trees?.Invariants.OnMessageSent(message);
         if (from != to)
             message = PassThroughCodec(message);
         var packet = new Packet(from, to, message, epoch);

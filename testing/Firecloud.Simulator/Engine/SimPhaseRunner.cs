@@ -58,7 +58,12 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
         }
         // A stall delays either one request, which the others then overtake, or the rest of the phase.
         var delayMs = 0;
-        phases.Current.Start(Submit, Flow.Local, () => Schedule(0, Advance));
+        var startEvent = simulation.EventCount;
+        phases.Current.Start(Submit, Flow.Local, () =>
+        {
+            simulation.Transactions?.Trees?.Invariants.OnPhaseCompleted(phases.Current, startEvent);
+            Schedule(0, Advance);
+        });
 
         void Submit(PendingRequest request)
         {

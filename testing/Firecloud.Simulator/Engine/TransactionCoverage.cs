@@ -30,6 +30,8 @@ internal sealed class TransactionCoverage
             Add("new epochs", simulation.Group.Newest.Configuration.Epoch - simulation.Configuration.Epoch);
             foreach (var (kind, count) in simulation.Transactions.Groups?.Counts.Index() ?? [])
                 Add($"{(GroupEvent)kind}", count);
+            foreach (var (kind, count) in simulation.Transactions.Trees?.Counts.Index() ?? [])
+                Add($"{(TreeEvent)kind}", count);
         }
     }
 

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
@@ -29,6 +30,9 @@ internal sealed class TransactionWorkload(Simulation simulation)
     /// <summary>Gets the connections and their command groups, or null if the run has none.</summary>
     public GroupWorkload? Groups { get; } = simulation.Options.HasGroups ? new GroupWorkload(simulation) : null;
 
+    /// <summary>Gets the collections, on which the connections then work, or null if the run has none.</summary>
+    public TreeWorkload? Trees { get; } = simulation.Options.Trees is { } trees ? new TreeWorkload(simulation, trees) : null;
+
     /// <summary>Gets the operations of all transactions and commands.</summary>
     public IEnumerable<ClientOperation> Steps =>
         _transactions.SelectMany(t => t.Steps).Concat(Groups is null ? [] : GroupHistory.GetOperations(Groups));
@@ -37,17 +41,17 @@ internal sealed class TransactionWorkload(Simulation simulation)
     public HashSet<TransactionCounters> Counters { get; } = [];
 
     /// <summary>Gets a value indicating whether all healthy hosts have finished and no lock is left to be resolved.</summary>
-    public bool IsFinished =>
-        !_isFinalScheduled
-        && Groups is not { IsFinished: false }
-        && !_runners.Exists(r => r.IsPending)
-        && FindLockedKey() is null;
+    public bool IsFinished => Trees is not { IsFinished: false } && IsIdle && FindLockedKey() is null;
+
+    /// <summary>Gets a value indicating whether all healthy hosts have finished.</summary>
+    public bool IsIdle => !_isFinalScheduled && Groups is not { IsFinished: false } && !_runners.Exists(r => r.IsPending);
 
     /// <summary>Starts a transaction with the probability <see cref="SimOptions.TransactionRate"/>.</summary>
     public void MaybeStart()
     {
         var options = simulation.Options;
         Groups?.MaybeStart();
+        Trees?.MaybeStart();
         if (_random.Chance(options.SlotCleanupRate))
             Schedule(_random.Next(4 * options.LockTimeoutMs), () => CleanSlot(null));
         if (_lastEndpoint is null || !_random.Chance(options.EndpointAffinity))
@@ -65,6 +69,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             ScheduleFinalTransaction(MaxFinalTries);
         else
             Groups.ScheduleFinalBatches();
+        Trees?.ScheduleFinalCheck();
     }
 
     /// <summary>Starts a host, which must finish unless it stops or its endpoint is unhealthy.</summary>
@@ -99,6 +104,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
     public string? FindLivenessViolation() =>
         _finalFailure
         ?? Groups?.FinalFailure
+        ?? Trees?.FinalFailure
         ?? (
             FindLockedKey() is { } key ? $"Key {key} is still locked, although a quorum is healthy."
             : IsFinished ? null
@@ -199,12 +205,15 @@ internal sealed class TransactionWorkload(Simulation simulation)
         return _contexts[(endpoint.Id, endpoint.Incarnation)] = new(
             () => simulation.NowMs,
             () => _random.NextUInt64(),
-            () => Limits,
+            () => Trees?.Options.Limits ?? Limits,
             () => endpoint.Gateway?.Router.Placement.Map
         )
         {
             Rules = simulation.Rules,
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
+            // The cache must not evict, because its order of eviction depends on hash codes.
+            Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
+            OnTreeWritten = (key, write) => Trees!.OnTreeWritten(key, write),
         };
     }
 

@@ -120,6 +120,8 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. PatchedMutants.Transactions,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
+        .. PatchedMutants.Pages,
+        .. PageMutants.All,
         new("SlotInRandomCell", () => new Rules { Transactions = new SlotInRandomCell() })
         {
             PreferredSwarm = OutageSwarms.Outage,

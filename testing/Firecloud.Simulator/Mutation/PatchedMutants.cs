@@ -288,6 +288,66 @@ all = [];
         ),
     ];
 
+    public static IReadOnlyList<Mutant> Pages { get; } =
+    [
+        Create(
+            "PagesBeforeLock",
+            "A group puts pages without a lock, and commits the root with a compare-and-set.",
+            TreeSwarms.Races,
+            new Patch(
+                "if (Workspace.NeedsLock) [|yield break;|]",
+                """
+                var unlocked = new Transaction(context, [key], timeoutMs, 1);
+                foreach (var puts in new PageWriter(unlocked, context).Run()) yield return puts;
+                if (unlocked.HasFailed) yield break;
+                """
+            )
+        ),
+        Create(
+            "ReusePagesAfterAbort",
+            "All attempts of a transaction use the same page IDs.",
+            TreeSwarms.Races,
+            new Patch("[||]EncodeRoots();", "_lastPageId = Mutation.GetFirst(transaction, _lastPageId);")
+        ),
+        Create(
+            "CommitBeforePages",
+            "An attempt commits although the put of a page has an unknown outcome.",
+            TreeSwarms.Races,
+            new Patch("[|_pages.Enqueue(page);|]", "")
+        ),
+        // A repeated tree ID alone is harmless, because a copy also gets random page IDs.
+        Create(
+            "CopyKeepsTreeId",
+            "All copies of a collection get the same tree ID and page IDs.",
+            TreeSwarms.Races,
+            new Patch(
+                "root.Id : [|context.CreateRandomId()|]",
+                "(UInt128)(_lastPageId = System.IO.Hashing.XxHash3.HashToUInt64(root.Encode()))"
+            )
+        ),
+        Create(
+            "ReadSkipsMissingPage",
+            "A read omits a collected page instead of starting again.",
+            TreeSwarms.Races,
+            new Patch(
+                "[||]var node = Load(tree); Pages.CountScan",
+                """
+                try { Load(tree); }
+                catch (CollectionRefusedException e) when (e.AbsentPage is not null) { Pages.BeginOperation(); return; }
+                """
+            )
+        ),
+        Create(
+            "CollectorReadsRootFirst",
+            "Garbage collection lists pages after it has read the root.",
+            TreeSwarms.Races,
+            new Patch(
+                "[||]foreach (var phase in ExcludeReachable(",
+                "for (_unlisted = PageKeys.GetInterval(key); _unlisted is not null; ) yield return Listing;"
+            )
+        ),
+    ];
+
     public static IReadOnlyList<Mutant> Groups { get; } =
     [
         Create(

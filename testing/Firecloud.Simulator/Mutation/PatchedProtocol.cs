@@ -17,12 +17,15 @@ internal static class PatchedProtocol
         internal static class Mutation
         {
             [ThreadStatic] public static string? Selected;
-            [ThreadStatic] private static HashSet<object>? _seen;
+            [ThreadStatic] private static Dictionary<object, ulong>? _seen;
 
             public static void Select(string? name) => (Selected, _seen) = (name, new(ReferenceEqualityComparer.Instance));
 
             // Returns true once per object and run, for patches that need state.
-            public static bool IsNew(object value) => _seen!.Add(value);
+            public static bool IsNew(object value) => _seen!.TryAdd(value, 0);
+
+            // Returns the number that was first passed with an object.
+            public static ulong GetFirst(object key, ulong number) => _seen!.TryAdd(key, number) ? number : _seen[key];
         }
         """;
 

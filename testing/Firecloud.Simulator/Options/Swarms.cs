@@ -454,6 +454,7 @@ internal static class Swarms
             WatchSwarms.ResumingAfterRestarts,
             .. TransactionSwarms.All,
             .. GroupSwarms.All,
+            .. TreeSwarms.All,
             .. OutageSwarms.All,
             .. MoveSwarms.All,
         ];

@@ -65,6 +65,9 @@ public enum OperationKind
     /// is the result of incrementing <c>Expected</c>.
     /// </summary>
     Expire,
+
+    /// <summary>Applies <c>Function</c>, which <c>Value</c> describes. Only the serializability checker supports it.</summary>
+    Function,
 }
 
 public enum Outcome
@@ -188,6 +191,9 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
 
     /// <summary>Gets the version that a compare-and-set by version expects, or null if the key must be absent.</summary>
     public HistoryVersion? ExpectedVersion { get; init; }
+
+    /// <summary>Gets the function that maps the key's value to its next value and to the value of the response.</summary>
+    public Func<string?, (string? Value, string? Response)>? Function { get; init; }
 
     public long Delta { get; init; }
     public long Call { get; init; }

@@ -17,6 +17,7 @@ internal static class HistoryText
             OperationKind.Increment => $"increment {o.Key} by {o.Delta}",
             OperationKind.Append => $"append {Quote(o.Value)} to {o.Key}",
             OperationKind.SetRange => $"set {o.Key} from {o.Delta} on to {Quote(o.Value)}",
+            OperationKind.Function => $"{o.Key}: {o.Value}",
             OperationKind.Touch => $"touch {o.Key}",
             OperationKind.Expire => $"{o.Key} = {(o.Expected is null ? "anything" : Quote(o.Expected))} expires",
             _ => throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "The checker does not support this operation kind."),

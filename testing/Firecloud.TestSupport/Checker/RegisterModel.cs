@@ -126,6 +126,10 @@ internal sealed class RegisterModel(bool useVersions)
             case OperationKind.Touch:
                 wrote = current is not null;
                 return valueMatches && (reportedApplied is null || reportedApplied == wrote);
+            case OperationKind.Function:
+                (value, var returned) = o.Function!(current);
+                wrote = value != current;
+                return !o.IsCertain || response.Value == returned;
             case OperationKind.Expire:
                 wrote =
                     current is not null && (o.Expected is null || o.Expected == current || IsIncrementOf(o.Expected, current));

@@ -1,0 +1,214 @@
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Simulator.Options;
+using Checked = Firecloud.TestSupport.Checker;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>
+/// Makes <see cref="SimBackup"/> end its registration before it reads the pages. The class overrides no rule, because the host
+/// determines the order of these steps.
+/// </summary>
+internal sealed class BackupEndsBeforePages : PageRules;
+
+/// <summary>Hosts one backup or restore of collections like the client, except that any failed request ends it.</summary>
+internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
+{
+    private const int TimeoutMs = SimOptions.HealedTimeoutMs;
+
+    private readonly RunningBackup _entry = new(new Guid(simulation.Random.Next(), 1, 1, new byte[8]), default, long.MaxValue, 1);
+    private readonly long _calledAt = simulation.Workload.NextTimestamp();
+    private readonly Dictionary<Key, (byte[]? Value, ValueKind Kind, long ExpiresAt)> _records = [];
+    private string? _defect;
+
+    public bool HasFailed { get; private set; }
+
+    private ValueKind Type => workload.Options.Type;
+
+    public static Phase CreateGets(IEnumerable<Key> keys) =>
+        new([.. keys.Select(key => (key, Operation.Get with { ReturnsExpiry = true }))], TimeoutMs);
+
+    /// <summary>Returns the phases of a backup, which must find every page unless it loses its registration.</summary>
+    public IEnumerable<Phase> Save()
+    {
+        var verification = Advance(BackupState.Collecting);
+        var ending =
+            simulation.Rules.Pages is BackupEndsBeforePages
+                ? Run(verification, Unregister(), ReadCollections())
+                : Run(ReadCollections(), verification);
+        var start = Run(Register(BackupState.Starting), Advance(BackupState.Recording));
+        var stop = Run(Advance(BackupState.Stopping), Advance(BackupState.Collecting));
+        foreach (var phase in Run(start, ScanKeys(), stop, ApplyJournal(), ending))
+            yield return phase;
+        if (!HasFailed && _defect is not null)
+            throw new InvariantViolationException($"A backup could not read a collection. {_defect}");
+        foreach (var phase in Unregister())
+            yield return phase;
+    }
+
+    /// <summary>Returns the phases that add the current contents of the collections to the history.</summary>
+    public IEnumerable<Phase> ReadUnregistered() => Run(ScanKeys(), ReadCollections(isSaved: false));
+
+    /// <summary>Returns the phases of a restore, which protects its pages with either a registration or the key's lock.</summary>
+    public IEnumerable<Phase> Restore(SimNode node, Key key)
+    {
+        var context = simulation.Transactions!.GetContext(node);
+        var (contents, restore) = (workload.Saved ??= workload.Steps.CreateContents(), new TreeRestore(context, key));
+        var (builder, priority) = (Build(contents.ToMembers(Type)), context.CreatePriority(node.WallMs));
+        var put = Operation.Put(builder.EncodeRoot(1)) with { ValueKind = ValueKinds.ToTree(Type) };
+        var phases = simulation.Random.OneIn(4)
+            ? Record(restore.CommitWithPages(put, builder.Pages, TimeoutMs, priority))
+            : Run(
+                Register(BackupState.Collecting),
+                Send(new Phase([.. builder.Pages.Select(restore.CreatePagePut)], TimeoutMs)),
+                Record(restore.CommitRegistered(put, _entry, TimeoutMs, priority))
+            );
+        return phases.Concat(Unregister());
+
+        IEnumerable<Phase> Record(IEnumerable<Phase> commit)
+        {
+            var index = workload.History.Count;
+            workload.History.Add(CollectionSteps.ToPut(key, contents.Text) with { Call = simulation.Workload.NextTimestamp() });
+            foreach (var phase in commit)
+                yield return simulation.Transactions.TrackSlot(phase);
+            var kind = restore.Result!.Value.Kind;
+            workload.Count(TreeEvent.RestoredTrees, kind == ResultKind.Done ? 1 : 0);
+            workload.History[index] = workload.History[index] with
+            {
+                Return = simulation.Workload.NextTimestamp(),
+                Response =
+                    kind == ResultKind.Done ? Checked.Response.Written()
+                    : kind == ResultKind.Refused ? Checked.Response.Refused
+                    : Checked.Response.Unknown,
+            };
+        }
+    }
+
+    /// <summary>Returns the phases that remove the registration. Another host can run them to let it expire unnoticed.</summary>
+    public IEnumerable<Phase> Unregister() => UpdateLists(list => list.RemoveAll(entry => entry.Id == _entry.Id) > 0, false);
+
+    public IEnumerable<Phase> UnregisterAll() => UpdateLists(list => list.RemoveAll(_ => true) > 0, mustSucceed: false);
+
+    private IEnumerable<Phase> Run(params IEnumerable<Phase>[] steps) => steps.SelectMany(step => HasFailed ? [] : step);
+
+    private IEnumerable<Phase> Send(Phase phase)
+    {
+        yield return phase;
+        HasFailed |= !phase.IsDone;
+    }
+
+    private IEnumerable<Phase> Register(BackupState state) => SetState(state, expectedEntries: 0);
+
+    private IEnumerable<Phase> Advance(BackupState state) => SetState(state, expectedEntries: 1);
+
+    private IEnumerable<Phase> SetState(BackupState state, int expectedEntries) =>
+        UpdateLists(
+            list =>
+            {
+                var found = list.RemoveAll(entry => entry.Id == _entry.Id);
+                list.Add(_entry with { State = state });
+                return found == expectedEntries;
+            },
+            mustSucceed: true
+        );
+
+    private IEnumerable<Phase> UpdateLists(Predicate<List<RunningBackup>> tryChange, bool mustSucceed)
+    {
+        var gets = CreateGets(Enumerable.Range(0, simulation.Options.Shards).Select(TransactionKeys.ForBackupList));
+        yield return gets;
+        List<(Key, Operation)> requests = [];
+        foreach (var ((key, _), read) in gets.Requests.Zip(gets.Results))
+        {
+            var list = RunningBackup.Decode(read.Value);
+            if (read.Kind == ResultKind.Done && tryChange(list))
+                requests.Add((key, Operation.CompareAndSet(read.Version, RunningBackup.Encode(list))));
+        }
+        var writes = new Phase(requests, TimeoutMs);
+        yield return writes;
+        var applied = writes.Results.Count(result => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied });
+        HasFailed |= mustSucceed && applied < gets.Requests.Count;
+    }
+
+    private IEnumerable<Phase> ScanKeys()
+    {
+        var gets = CreateGets(workload.Keys);
+        yield return gets;
+        HasFailed |= !gets.IsDone;
+        foreach (var (key, read) in workload.Keys.Zip(gets.Results))
+            _records[key] = (read.Value, read.ValueKind, read.ExpiresAt);
+    }
+
+    private IEnumerable<Phase> ApplyJournal()
+    {
+        var (gets, journal) = (CreateGets(workload.Invariants.Slots), new BackupJournal(_entry.Id, workload.Options.Limits));
+        yield return gets;
+        HasFailed |= !gets.IsDone;
+        foreach (var value in gets.Results.Select(result => result.Value).OfType<byte[]>())
+            journal.Add(value);
+        foreach (var write in journal.Complete().Where(write => _records.ContainsKey(write.Key)))
+        {
+            _records[write.Key] = (write.Value, write.ValueKind, write.ExpiresAt);
+            workload.Count(TreeEvent.JournaledTrees, ValueKinds.IsTree(write.ValueKind) ? 1 : 0);
+        }
+    }
+
+    // Each collection counts as a read during the backup.
+    private IEnumerable<Phase> ReadCollections(bool isSaved = true)
+    {
+        var returnedAt = simulation.Workload.NextTimestamp();
+        while (!simulation.IsHealed && !simulation.Random.OneIn(3))
+            yield return SimPhaseRunner.Stall;
+        foreach (var (key, (value, kind, expiresAt)) in _records)
+        {
+            var isString = value is not null && kind == ValueKind.String;
+            var root = value is not null && ValueKinds.IsTree(kind) ? TreeRoot.Decode(kind, value) : null;
+            var scan = root is null ? null : new TreeScan(key, root.Id, root.Indexes[0], TimeoutMs);
+            foreach (var phase in scan?.Run() ?? [])
+                yield return phase;
+            (HasFailed, _defect) = (scan?.Failure is not null, scan?.Defect);
+            if (HasFailed || _defect is not null)
+                yield break;
+            var members = scan?.Leaves.SelectMany(GetMembers) ?? CollectionValue.Decode(isString ? null : value, Type);
+            var state = CollectionState.From(Type, members, expiresAt);
+            var read = CollectionSteps.ToGet(key, isString ? CollectionState.WrongType : state.Text);
+            workload.History.Add(read with { Call = _calledAt, Return = returnedAt });
+            if (root is not { PageCount: > 0 } || !isSaved)
+                continue;
+            workload.Saved ??= new(state.Elements);
+            workload.Count(TreeEvent.SavedTrees);
+        }
+    }
+
+    private IEnumerable<CollectionMember> GetMembers(TreeNode leaf)
+    {
+        for (var remaining = leaf.Entries; remaining.Count > 0; )
+        {
+            var (key, value) = TreeEntry.Read(ref remaining);
+            yield return Type == ValueKind.List
+                ? new(value, 1)
+                : CollectionValue.CreateMember(key[IndexKeys.HashBytes..], value, Type);
+        }
+    }
+
+    private TreeBuilder Build(CollectionMember[] members)
+    {
+        var builder = new TreeBuilder(workload.Options.Limits);
+        if (Type == ValueKind.List)
+            AddIndex(member => new(default, member.Name));
+        else
+            AddIndex(member => new(IndexKeys.ForName(member.Name), CollectionValue.GetField(member, Type)));
+        if (Type == ValueKind.SortedSet)
+            AddIndex(member => new(IndexKeys.ForScore(member.Score, member.Name), default));
+        return builder;
+
+        void AddIndex(Func<CollectionMember, TreeEntry> toEntry)
+        {
+            foreach (var entry in members.Select(toEntry).OrderBy(entry => entry.Key.AsSpan().ToArray(), HashValue.ByName))
+                builder.Add(entry);
+            builder.CompleteIndex();
+        }
+    }
+}

@@ -1,0 +1,60 @@
+// The mutants of garbage collection, and of backups and restores of trees. Each class disables one rule.
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Mutation;
+
+internal static class PageMutants
+{
+    public static IReadOnlyList<Mutant> All { get; } =
+    [
+        Create<CollectorIgnoresLock>(TreeSwarms.Races),
+        Create<CollectorSkipsMissingPage>(TreeSwarms.Races),
+        Create<CollectorSkipsFirstBackupCheck>(TreeSwarms.Backups),
+        Create<CollectorSkipsSecondBackupCheck>(TreeSwarms.Backups),
+        Create<BackupEndsBeforePages>(TreeSwarms.Backups),
+        CreateForRestores<RestoreKeepsTreeId>(),
+        CreateForRestores<RestoreWithoutVerification>(),
+    ];
+
+    private static Mutant Create<T>(Swarm swarm)
+        where T : PageRules, new() => new(typeof(T).Name, () => new Rules { Pages = new T() }) { PreferredSwarm = swarm };
+
+    private static Mutant CreateForRestores<T>()
+        where T : TransactionRules, new() =>
+        new(typeof(T).Name, () => new Rules { Transactions = new T() }) { PreferredSwarm = TreeSwarms.Backups };
+
+    // The get of a partial backup returns the value below a lock whose slot is in a missing shard.
+    private sealed class CollectorIgnoresLock : PageRules
+    {
+        public override Operation CreateRootRead() => Operation.Get with { MissingShards = ShardSet.Of([0]) };
+    }
+
+    private sealed class CollectorSkipsMissingPage : PageRules
+    {
+        public override bool IsWalkComplete(int unreadablePages) => true;
+    }
+
+    private sealed class CollectorSkipsFirstBackupCheck : PageRules
+    {
+        public override bool AllowsRootRead(byte[]? backups) => true;
+    }
+
+    private sealed class CollectorSkipsSecondBackupCheck : PageRules
+    {
+        public override bool AllowsDeletion(byte[]? backups) => true;
+    }
+
+    // All restores of a run use the same saved collection.
+    private sealed class RestoreKeepsTreeId : TransactionRules
+    {
+        public override UInt128 GetRestoredTreeId(UInt128 random) => 1;
+    }
+
+    private sealed class RestoreWithoutVerification : TransactionRules
+    {
+        public override bool IsStillRegistered((Guid Id, int Attempt) found, (Guid Id, int Attempt) added) => true;
+    }
+}
