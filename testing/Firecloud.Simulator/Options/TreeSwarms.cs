@@ -78,13 +78,13 @@ internal static class TreeSwarms
             GroupTimeoutMs = r.Pick(300, 2000, 2000),
             RangeReadRate = 0,
             FaultFreeLatencyLimitMs = 0,
-            Proposer = options.Proposer with { MaxValueBytes = limits.MaxValueBytes },
-            // A phase can have hundreds of requests, which would time out if the gateway sent them one at a time.
-            Gateway = options.Gateway with
+            // A phase can have hundreds of requests, which would time out if they ran one at a time.
+            Proposer = options.Proposer with
             {
-                MaxPending = 1000,
-                WindowBytes = Math.Max(options.Gateway.WindowBytes, 8 << 10),
+                MaxValueBytes = limits.MaxValueBytes,
+                MaxInFlightCalls = Math.Max(options.Proposer.MaxInFlightCalls, 16),
             },
+            Gateway = options.Gateway with { MaxPending = 1000, WindowBytes = Math.Max(options.Gateway.WindowBytes, 8 << 10) },
         };
     }
 }
