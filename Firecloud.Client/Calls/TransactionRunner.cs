@@ -1,5 +1,4 @@
 using Firecloud.Client.Connections;
-using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;

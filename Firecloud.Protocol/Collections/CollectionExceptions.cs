@@ -27,7 +27,7 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
 
     public OperationResult Result => result;
 
-    /// <summary>Gets the page that does not exist, or null. The tree is corrupt only if a later root still refers to it.</summary>
+    /// <summary>Gets the missing page, or null. The tree is corrupt only if a later root still refers to it.</summary>
     public Key? AbsentPage { get; private init; }
 
     public static CollectionRefusedException ForCorruption(Key key, string detail, Key? absentPage = null) =>

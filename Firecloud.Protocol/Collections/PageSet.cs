@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>The pages that a sequence of operations has read or still needs. The class bounds their memory and work.</summary>
 /// <param name="cache">The shared cache, or null.</param>
 /// <param name="limits">The size limits of the cluster.</param>
-internal sealed class PageSet(PageCache? cache, SizeLimits limits)
+internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
 {
     /// <summary>The maximum number of pages that are read or written in one round.</summary>
     public const int MaxPagesPerRound = 256;

@@ -44,18 +44,11 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             transaction.Result = OperationResult.Applied;
             yield break;
         }
-        var pages = writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor))
-            ? new PageWriter(transaction, context)
-            : null;
-        foreach (var phase in pages?.Run() ?? [])
-            yield return phase;
-        foreach (var phase in Commit(writers))
-            yield return phase;
-        pages?.Report(hasCommitted: writers[0].Outcome == ResultKind.Done);
-    }
-
-    private IEnumerable<Phase> Commit(List<TransactionPart> writers)
-    {
+        if (writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor)))
+        {
+            foreach (var phase in new PageWriter(transaction, context).Run())
+                yield return phase;
+        }
         foreach (var phase in writers.SelectMany(JournalReads))
             yield return phase;
         if (transaction.HasFailed || transaction.TryTimeOut())

@@ -3,12 +3,6 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Describes how an attempt has changed the pages of one key.</summary>
-/// <param name="WrittenPages">The number of new pages.</param>
-/// <param name="GarbagePages">The number of pages that have probably become unreachable.</param>
-/// <param name="LivePages">The number of pages in the key's tree.</param>
-internal readonly record struct TreeWrite(long WrittenPages, long GarbagePages, long LivePages);
-
 /// <summary>Encodes the roots of the trees that one attempt has changed, and stores their new pages.</summary>
 /// <param name="transaction">The transaction, which holds the locks of the keys and receives the failures.</param>
 /// <param name="context">The state that the client's transactions share.</param>
@@ -19,7 +13,6 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     private const long MinCostBytes = 2 << 10;
 
     private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
-    private readonly List<(Key Key, long Before, long Written, long After)> _pageCounts = [];
     private ulong _lastPageId = (ulong)context.CreateRandomId();
 
     /// <summary>Returns true if an attempt creates, changes or replaces the tree of a key.</summary>
@@ -34,8 +27,6 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     {
         EncodeRoots();
         transaction.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
-        if (transaction.HasFailed)
-            _pageCounts.Clear();
         while (_pages.Count > 0 && !transaction.HasFailed && !transaction.TryTimeOut())
         {
             List<(PageAddress Address, int Height, byte[] Value)> round = [];
@@ -58,20 +49,6 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
         transaction.HasFailed |= _pages.Count > 0;
     }
 
-    /// <summary>Reports the garbage of an attempt that has ended.</summary>
-    public void Report(bool hasCommitted)
-    {
-        foreach (var (key, before, written, after) in _pageCounts)
-        {
-            var live = hasCommitted ? after : before;
-            if (written > 0 || live != before)
-                context.OnTreeWritten?.Invoke(key, new TreeWrite(written, before + written - live, live));
-        }
-    }
-
-    private static long CountPages(ValueKind kind, byte[]? value) =>
-        ValueKinds.IsTree(kind) && value is [_, ..] ? TreeRoot.Decode(kind, value).PageCount : 0;
-
     // A root keeps its inline nodes only while the commit has room for them.
     private void EncodeRoots()
     {
@@ -81,12 +58,8 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
             freeBytes -= key.Key.Length + (key.Changes.Current.Value?.Length ?? 0) + CommitRecord.MaxWriteOverheadBytes;
         foreach (var key in transaction.Keys.Where(IsNeededFor))
         {
-            var (before, pageCount) = (CountPages(key.Read.ValueKind, key.Read.Value), _pages.Count);
             if (key.Changes.ChangedTree is not { } root)
-            {
-                _pageCounts.Add((key.Key, before, 0, CountPages(key.Changes.Current.ValueKind, key.Changes.Current.Value)));
                 continue;
-            }
             var id = root.Id != 0 ? root.Id : context.CreateRandomId() | 1;
             var maxBytes = Math.Min(Math.Min(TreeRoot.MaxInlineBytes, limits.MaxValueBytes), freeBytes / 2);
             var value = root.InlineBytes <= maxBytes ? (root with { Id = id }).Encode() : null;
@@ -97,7 +70,6 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
             }
             freeBytes -= value.Length - TreeRoot.MaxPagedBytes;
             key.Changes.SetEncodedTree(value);
-            _pageCounts.Add((key.Key, before, _pages.Count - pageCount, root.PageCount));
         }
     }
 

@@ -50,10 +50,7 @@ internal sealed class TransactionContext(
     public int LockTimeoutMs { get; init; } = 250;
 
     /// <summary>Gets the cache for the pages of trees, or null.</summary>
-    public PageCache? Pages { get; init; }
-
-    /// <summary>Gets the callback for an attempt that has written or replaced pages of a key. It can run on any thread.</summary>
-    public Action<Key, TreeWrite>? OnTreeWritten { get; init; }
+    public IPageCache? Pages { get; init; }
 
     public long NowMs => getNowMs();
 

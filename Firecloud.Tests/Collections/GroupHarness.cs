@@ -12,7 +12,7 @@ internal sealed class GroupHarness
 
     private ulong _sequence;
 
-    public GroupHarness(int maxValueBytes, PageCache? cache = null)
+    public GroupHarness(int maxValueBytes, IPageCache? cache = null)
     {
         var (random, limits, map) = (new Random(1), new SizeLimits(100, maxValueBytes), Make.Map(4));
         Context = new(() => NowMs, () => (ulong)random.NextInt64(), () => limits, () => map) { Pages = cache };

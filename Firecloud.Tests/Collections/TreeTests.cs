@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Xunit;

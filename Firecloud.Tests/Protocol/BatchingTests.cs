@@ -47,7 +47,7 @@ public class BatchingTests
     {
         var big = new byte[700];
         Request[] requests = [Make.Request(1, Operation.Put(big)), Make.Request(2, Operation.CompareAndSet(big, null))];
-        Assert.Equal(2, Batching.Split(requests, 1024).Count());
+        Assert.Equal(2, Batching.Split(requests, 1024).Length);
         var reply = new Reply
         {
             Id = Make.Id(1),
@@ -55,10 +55,10 @@ public class BatchingTests
             Status = ReplyStatus.Done,
             Value = big,
         };
-        Assert.Equal(2, Batching.Split(new[] { reply, reply }, 1024).Count());
+        Assert.Equal(2, Batching.Split(new[] { reply, reply }, 1024).Length);
         var record = Make.BlindWriteRecord(Make.Version(1, 1), new string('x', 700));
         var item = ReplicaResponseItem.WithRecord(1, new StoredRecord(record, false), default);
-        Assert.Equal(2, Batching.Split(new ReplicaResponse(1, 1, 5, new CrashVector(4), [item, item]), 1024).Count());
+        Assert.Equal(2, Batching.Split(new ReplicaResponse(1, 1, 5, new CrashVector(4), [item, item]), 1024).Length);
     }
 
     private static ReplicaItem Item(ulong round, int valueLength) =>

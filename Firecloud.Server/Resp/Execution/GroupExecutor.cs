@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Firecloud.Protocol.Collections;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Transactions;

@@ -6,7 +6,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Suites;
 
-/// <summary>Compares commands on one large collection with SET and GET. All connections use one node that owns no shard.</summary>
+/// <summary>Compares commands on one large collection with SET and GET, at a node that owns no shard.</summary>
 internal static class CollectionsBench
 {
     public static readonly Suite Suite = new(

@@ -1,22 +1,13 @@
 using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Collections;
+namespace Firecloud.Client.Calls;
 
-/// <summary>Identifies a page. The collection's key is included, so that a forged root cannot reach another key's pages.</summary>
-internal readonly record struct PageAddress(Key Collection, UInt128 TreeId, ulong PageId)
-{
-    public Key ToKey() => PageKeys.Create(Collection, TreeId, PageId);
-
-    public override int GetHashCode() => HashCode.Combine(Collection.Hash, KeyedHash.Compute((ulong)TreeId, PageId));
-}
-
-/// <summary>
-/// A thread-safe cache of decoded pages with CLOCK eviction (Corbató 1968). Pages never change, so it needs no invalidation.
-/// </summary>
+/// <summary>A thread-safe page cache with CLOCK eviction (Corbató 1968).</summary>
 /// <param name="maxBytes">The approximate maximum memory usage, in bytes.</param>
-internal sealed class PageCache(long maxBytes)
+internal sealed class PageCache(long maxBytes) : IPageCache
 {
     private const int EntryOverheadBytes = 256;
 
