@@ -61,7 +61,7 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
         var startEvent = simulation.EventCount;
         phases.Current.Start(Submit, Flow.Local, () =>
         {
-            simulation.Transactions?.Trees?.Invariants.OnPhaseCompleted(phases.Current, startEvent);
+            simulation.Transactions?.Trees?.OnPhaseCompleted(phases.Current, startEvent);
             Schedule(0, Advance);
         });
 

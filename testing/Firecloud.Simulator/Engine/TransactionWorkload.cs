@@ -1,4 +1,4 @@
-using Firecloud.Protocol.Collections;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
@@ -213,7 +213,6 @@ internal sealed class TransactionWorkload(Simulation simulation)
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
             // The cache must not evict, because its order of eviction depends on hash codes.
             Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
-            OnTreeWritten = (key, write) => Trees!.OnTreeWritten(key, write),
         };
     }
 

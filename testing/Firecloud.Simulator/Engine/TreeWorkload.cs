@@ -25,6 +25,7 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
     // A delayed put can leave a page behind a collection, and a delayed registration can stop one.
     private const int MaxFinalTries = 12;
     private const int PollIntervalMs = 100;
+    private const int MaxCollectorDelayMs = 40;
     private const int MaxGetsPerPhase = 64;
 
     private readonly SimRandom _random = simulation.Random;
@@ -76,10 +77,17 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
         Schedule(_random.OneIn(isRestore ? 3 : 8) ? _random.Next(60) : 600, () => Start(_ => backup.Unregister()));
     }
 
-    public void OnTreeWritten(Key key, TreeWrite write)
+    public void OnPhaseCompleted(Phase phase, long startEvent)
     {
-        Count(TreeEvent.WrittenPages, write.WrittenPages);
-        Schedule(0, () => MaybeCollect(key));
+        Invariants.OnPhaseCompleted(phase, startEvent);
+        if (
+            phase.Requests is not [(var page, { Kind: OperationKind.Put }), ..]
+            || !PageKeys.TryParse(page.Bytes, out var key, out _, out _)
+        )
+            return;
+        Count(TreeEvent.WrittenPages, phase.Requests.Count);
+        // The collector starts before, during or after the commit of these pages.
+        Schedule(_random.Next(MaxCollectorDelayMs), () => MaybeCollect(key));
     }
 
     /// <summary>Waits until the collections are idle, and then checks that garbage collection leaves only their pages.</summary>
