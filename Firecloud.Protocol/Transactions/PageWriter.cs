@@ -49,7 +49,7 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
         transaction.HasFailed |= _pages.Count > 0;
     }
 
-    // A root keeps its inline nodes only while the commit has room for them.
+    // A root keeps its inline nodes only while they fit into the commit.
     private void EncodeRoots()
     {
         var limits = context.Limits;

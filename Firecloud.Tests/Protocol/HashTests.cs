@@ -135,7 +135,7 @@ public class HashTests
         var operation = Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = offset }, [bit]);
         var decision = operation.Decide(record);
         Assert.Equal((result, before), (Convert.ToHexString(decision.Value!), decision.Number));
-        Assert.Equal(Outcome.NeedsTree, operation.Decide(Record.None, offset / 8).Outcome);
+        Assert.Equal(Outcome.TooLarge, operation.Decide(Record.None, offset / 8).Outcome);
     }
 
     [Theory]

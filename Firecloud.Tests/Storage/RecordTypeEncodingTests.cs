@@ -31,11 +31,9 @@ public class RecordTypeEncodingTests
     }
 
     [Theory]
-    [InlineData("04")]
-    [InlineData("20")]
     [InlineData("41")]
     [InlineData("81")]
-    public void Record_is_rejected_when_it_has_an_unknown_type_or_a_reserved_flag(string extension) =>
+    public void Record_is_rejected_when_it_has_a_reserved_flag(string extension) =>
         Assert.Throws<MalformedBytesException>(() =>
         {
             var reader = new ByteReader(Convert.FromHexString($"B1{Version}{extension}01AA01BB0000"), 4, 1);

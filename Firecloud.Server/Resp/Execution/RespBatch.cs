@@ -38,7 +38,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private RespRequest[]? _sequence; // The direct operations, if each is sent only when the previous one is done.
     private bool _hasWrites;
     private Key _sampledKey; // The key of one randomly chosen edit of a collection.
-    private int _editCount;
+    private int _sampleCount;
+    private bool _hasEdits;
     private int? _hotEdit;
     private int _operationCount;
     private int _pendingCount;
@@ -88,12 +89,12 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     /// <returns>A task that is canceled if the batch is abandoned.</returns>
     public ValueTask RunAsync()
     {
-        if (_editCount > 0)
+        if (_sampleCount > 0)
             _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
         if (_calls is not [var only] || !IsDirect(only) || _writeToFence is not null || _expectedBytes >= Reservation.MinBytes)
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
         AddDirect(only);
-        return _editCount > 0 || only.FirstRequest!.Operation is CollectionOperation
+        return _hasEdits || only.FirstRequest!.Operation is CollectionOperation
             ? RunOnCollectionAsync(only)
             : new(SubmitDirectAsync());
     }
@@ -139,7 +140,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         client.Account.Charge(-Interlocked.Exchange(ref _bytes, 0) - _queuedBytes);
         (_operationCount, _expectedBytes, _queuedBytes, _hasWrites) = (0, 0, 0, false);
         Server.HotCollections.EndEdit(_hotEdit);
-        (_hotEdit, _editCount) = (null, 0);
+        (_hotEdit, _sampleCount, _hasEdits) = (null, 0, false);
     }
 
     /// <summary>Frees the capacity that a large batch has left behind.</summary>
@@ -194,12 +195,18 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         if (operation is not CollectionOperation && operation.Update is null)
             return;
         var (needsLock, values) = (CollectionOperation.NeedsGroup(operation), Server.Node.LargeValues);
-        if (CollectionEdit.GetEditedType(operation) is not null)
+        if (CollectionEdit.GetEditedType(operation) is { } type)
         {
-            // A sequence has only one operation in flight, so counting all of its edits would overestimate the contention.
-            if (Random.Shared.Next(++_editCount) == 0)
-                _sampledKey = key;
-            needsLock |= operation.Value!.Length > Server.Node.Limits.MaxValueBytes || Server.HotCollections.Contains(key);
+            _hasEdits = true;
+            needsLock |= operation.Value!.Length > Server.Node.Limits.MaxValueBytes;
+            // The owner edits a small hash as fast as a string, and a lock would almost halve that rate.
+            if (type != ValueKind.Hash || values.Get(key) > 0)
+            {
+                // A sequence has only one operation in flight, so counting all of its edits would overestimate the contention.
+                if (Random.Shared.Next(++_sampleCount) == 0)
+                    _sampledKey = key;
+                needsLock |= Server.HotCollections.Contains(key);
+            }
         }
         if (needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0))
             (call.Command ??= new PlannedCommand(call)).NeedsLock |= needsLock;
