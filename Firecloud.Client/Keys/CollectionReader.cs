@@ -40,6 +40,9 @@ internal sealed class CollectionReader(
     /// <summary>Gets the callback that receives the memory of a read in bytes, before each fetch. It may throw.</summary>
     public Action<long>? Charge { get; init; }
 
+    /// <summary>Gets the size of the visited nodes or selected elements at which a read is refused, in bytes.</summary>
+    public long MaxWorkBytes { get; init; } = long.MaxValue;
+
     private TreeRoot? Root => ValueKinds.IsTree(State.ValueKind) ? TreeRoot.Decode(State.ValueKind, State.Value!) : null;
 
     /// <summary>Gets a key, and returns a reader for that version.</summary>
@@ -125,11 +128,16 @@ internal sealed class CollectionReader(
         var (name, kind) = (new Key(key.Bytes), State.ValueKind);
         try
         {
+            pages.BeginOperation(MaxWorkBytes);
             return (read(Collection.Open(name, kind == ValueKind.String ? null : State.Value, kind, pages), count), null);
         }
         catch (Exception e) when (e is PagesMissingException or CollectionRefusedException)
         {
             return (default, e as CollectionRefusedException);
+        }
+        catch (LongOperationException)
+        {
+            return (default, new(name, $"would process more than {MaxWorkBytes} bytes", "Read it with 'firecloud get'."));
         }
         catch (MalformedBytesException e)
         {

@@ -17,13 +17,10 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
     /// <param name="key">The key of the collection.</param>
     /// <param name="problem">The predicate of a sentence about the command.</param>
     /// <param name="remedy">A sentence that tells the user what to do.</param>
-    public CollectionRefusedException(Key key, string problem, string remedy)
-        : this(
-            OperationResult.Refused(
-                RefusalCode.BadRequest,
-                $"The command on the key '{Quote(key)}' {problem}. Nothing was written. {remedy}"
-            )
-        ) { }
+    /// <param name="reason">The reason of the refusal.</param>
+    public CollectionRefusedException(Key key, string problem, string remedy, RefusalCode reason = RefusalCode.BadRequest)
+        : this(OperationResult.Refused(reason, $"The command on the key '{Quote(key)}' {problem}. Nothing was written. {remedy}"))
+    { }
 
     public OperationResult Result => result;
 

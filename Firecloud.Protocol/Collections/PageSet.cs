@@ -18,6 +18,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     // The memory of a selected element without its name and value.
     private const int ElementOverheadBytes = 40;
     private const int MaxSelectedElements = 2 << 20;
+    private const int BytesPerTimeCheck = 1 << 20;
     private const string Remedy = "Use fewer elements at a time, for example with HSCAN, SSCAN, ZSCAN or a shorter range.";
 
     private readonly Dictionary<PageAddress, Page> _pages = [];
@@ -25,6 +26,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     private bool _hasMissed;
     private long _maxWorkBytes = long.MaxValue;
     private long _startBytes;
+    private long _nextTimeCheckBytes = BytesPerTimeCheck;
     private long _scannedBytes;
     private long _selectedCount;
 
@@ -38,6 +40,9 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
 
     /// <summary>Gets or sets the memory of the elements that the current operation has selected, in bytes.</summary>
     public long SelectedBytes { get; set; }
+
+    /// <summary>Gets a callback that runs periodically during much work on a key, and throws if the time has run out.</summary>
+    public Action<Key>? CheckTime { get; init; }
 
     public bool HasMissing => _missing.Count > 0;
 
@@ -98,6 +103,11 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         ProcessedBytes += expectedBytes;
         if (ProcessedBytes - _startBytes > _maxWorkBytes)
             throw new LongOperationException();
+        if (ProcessedBytes > _nextTimeCheckBytes)
+        {
+            CheckTime?.Invoke(key);
+            _nextTimeCheckBytes = ProcessedBytes + BytesPerTimeCheck;
+        }
         if (child.Node is not null)
             return child.Node;
         var address = new PageAddress(key, treeId, child.PageId);

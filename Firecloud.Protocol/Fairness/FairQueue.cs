@@ -59,12 +59,15 @@ internal sealed class FairQueue<T>
         return principal.Flows[principal.Turns.Peek()].Peek().Item;
     }
 
-    public bool TryDequeue([MaybeNullWhen(false)] out T item)
+    /// <param name="item">The next item.</param>
+    /// <param name="exceptPrincipal">A principal that is skipped and keeps its position, or null.</param>
+    public bool TryDequeue([MaybeNullWhen(false)] out T item, string? exceptPrincipal = null)
     {
         item = default;
-        if (Count == 0)
+        var skipped = exceptPrincipal is null ? null : _principals.GetValueOrDefault(exceptPrincipal);
+        if (PrincipalCount == (skipped is null ? 0 : 1))
             return false;
-        var principal = _turns.Take();
+        var principal = _turns.Peek() == skipped ? _turns.TakeSecond() : _turns.Take();
         var flow = principal.Turns.Take();
         var items = principal.Flows[flow];
         (item, var cost) = items.Dequeue();
@@ -143,6 +146,14 @@ internal sealed class FairQueue<T>
             _entries.TryDequeue(out var entry, out var priority);
             _virtualTime = Math.Max(_virtualTime, priority.Tag);
             return entry!;
+        }
+
+        public TEntry TakeSecond()
+        {
+            _entries.TryDequeue(out var first, out var priority);
+            var second = Take();
+            _entries.Enqueue(first!, priority);
+            return second;
         }
 
         public void Retain(int count, Func<TEntry, bool> keep)

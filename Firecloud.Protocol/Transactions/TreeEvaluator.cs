@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Transactions;
 
 /// <summary>Evaluates the operations of a <see cref="Workspace"/> that may need a tree, and fetches their pages.</summary>
 /// <param name="context">The state that the transactions share.</param>
-/// <param name="timeoutMs">The time in which the pages of the evaluation must arrive, in milliseconds.</param>
+/// <param name="timeoutMs">The time in which the evaluation must fetch and process its pages, in milliseconds.</param>
 internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
 {
     private const int MaxPrefetchMs = 20;
@@ -21,7 +21,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     private Dictionary<Operation, TransactionKey>? _toPrefetch;
     private (Phase Phase, long StartMs)? _fetch;
 
-    public PageSet Pages { get; } = new(context.Pages, context.Limits);
+    public PageSet Pages => field ??= new(context.Pages, context.Limits) { CheckTime = CheckTime };
 
     /// <summary>Gets the time for which the evaluation has waited for pages, in milliseconds.</summary>
     public long WaitedMs { get; private set; }
@@ -128,6 +128,18 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         Invariant.That(result.Outcome == Outcome.Applied);
         key.Changes.ChangedTree = tree.Root;
         return result;
+    }
+
+    // An evaluation whose pages are cached sends no request that could time out.
+    private void CheckTime(Key key)
+    {
+        if (context.NowMs > _deadlineMs)
+            throw new CollectionRefusedException(
+                key,
+                $"did not complete within {timeoutMs} ms",
+                "Retry it, or use fewer elements or commands at a time.",
+                RefusalCode.TimedOut
+            );
     }
 
     private bool LacksPages(TransactionKey key, Operation operation)

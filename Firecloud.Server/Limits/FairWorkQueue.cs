@@ -5,9 +5,10 @@ using Firecloud.Protocol.Fairness;
 namespace Firecloud.Server.Limits;
 
 /// <summary>
-/// Runs the expensive computation of all clients on one dedicated thread, in turns that are shared fairly among principals. The
+/// Runs the expensive computation of all clients on a dedicated thread, in turns that are shared fairly among principals. The
 /// thread pauses for as long as it has worked, so that the computation takes at most half of a core. The class is thread-safe.
 /// </summary>
+/// <remarks>A turn cannot be preempted, so a second thread serves the other principals during a long turn.</remarks>
 internal sealed class FairWorkQueue : IDisposable
 {
     /// <summary>
@@ -19,19 +20,16 @@ internal sealed class FairWorkQueue : IDisposable
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(1);
 
-    private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the thread waits.
-    private readonly Thread _thread;
+    private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the threads wait.
+    private readonly Worker _first = new();
+    private readonly Worker _second = new();
     private long _sweptAt;
     private bool _isDisposed;
 
-    public FairWorkQueue()
-    {
-        _thread = new Thread(Run) { IsBackground = true, Name = "firecloud-work" };
-        _thread.Start();
-    }
+    public FairWorkQueue() => Start(_first, _second);
 
-    /// <summary>Gets a value indicating whether the caller runs on the queue's thread.</summary>
-    public bool IsCurrentThread => Thread.CurrentThread == _thread;
+    /// <summary>Gets a value indicating whether the caller runs on one of the queue's threads.</summary>
+    public bool IsCurrentThread => Thread.CurrentThread == _first.Thread || Thread.CurrentThread == _second.Thread;
 
     /// <summary>Gets the number of turns that are waiting.</summary>
     public int Count => _turns.Count;
@@ -47,14 +45,28 @@ internal sealed class FairWorkQueue : IDisposable
     public Turn TakeTurn(Flow flow, TimeSpan cost, TimeSpan spentElsewhere = default, Func<bool>? isObsolete = null) =>
         new(this, flow, cost, spentElsewhere, isObsolete);
 
-    /// <summary>Drops all present and future turns, and ends the thread.</summary>
+    /// <summary>Lets the turns of other principals run beside the caller's turn. Outside a turn, it has no effect.</summary>
+    public void MarkTurnAsLong()
+    {
+        if (!IsCurrentThread)
+            return;
+        lock (_turns)
+        {
+            (Thread.CurrentThread == _first.Thread ? _first : _second).IsLong = true;
+            if (_second.Thread is null)
+                Start(_second, _first);
+            Monitor.PulseAll(_turns);
+        }
+    }
+
+    /// <summary>Drops all present and future turns, and ends the threads.</summary>
     public void Dispose()
     {
         lock (_turns)
         {
             _isDisposed = true;
             _turns.RemoveAll(_ => true).ForEach(turn => turn.Drop());
-            Monitor.Pulse(_turns);
+            Monitor.PulseAll(_turns);
         }
     }
 
@@ -68,14 +80,24 @@ internal sealed class FairWorkQueue : IDisposable
                 return;
             }
             _turns.Enqueue(flow, turn, Math.Max(1, cost.Ticks));
-            Monitor.Pulse(_turns);
+            // A busy thread checks the queue after its turn.
+            if (_first.IsLong || _second.IsLong)
+                Monitor.PulseAll(_turns);
+            else if (_first.Principal is null && _second.Principal is null)
+                Monitor.Pulse(_turns);
         }
     }
 
-    private void Run()
+    private void Start(Worker worker, Worker other)
+    {
+        worker.Thread = new Thread(() => Run(worker, other)) { IsBackground = true, Name = "firecloud-work" };
+        worker.Thread.UnsafeStart();
+    }
+
+    private void Run(Worker worker, Worker other)
     {
         var pause = TimeSpan.Zero;
-        while (WaitForTurn() is { } turn)
+        while (WaitForTurn(worker, other) is { } turn)
         {
             pause += turn.Run();
             if (pause < MinPause)
@@ -96,10 +118,11 @@ internal sealed class FairWorkQueue : IDisposable
         }
     }
 
-    private Turn? WaitForTurn()
+    private Turn? WaitForTurn(Worker worker, Worker other)
     {
         lock (_turns)
         {
+            (worker.Principal, worker.IsLong) = (null, false);
             if (Stopwatch.GetElapsedTime(_sweptAt) > SweepInterval)
             {
                 _sweptAt = Stopwatch.GetTimestamp();
@@ -107,12 +130,25 @@ internal sealed class FairWorkQueue : IDisposable
             }
             while (!_isDisposed)
             {
-                if (_turns.TryDequeue(out var turn))
+                if ((other.Principal is null || other.IsLong) && _turns.TryDequeue(out var turn, other.Principal))
+                {
+                    worker.Principal = turn.Principal;
                     return turn;
+                }
                 Monitor.Wait(_turns);
             }
             return null;
         }
+    }
+
+    private sealed class Worker
+    {
+        public Thread? Thread { get; set; }
+
+        // The principal of the current turn and of the pause after it, or null if the thread is idle.
+        public string? Principal { get; set; }
+
+        public bool IsLong { get; set; }
     }
 
     /// <summary>The awaitable that <see cref="TakeTurn"/> returns. It must be awaited exactly once.</summary>
@@ -123,6 +159,8 @@ internal sealed class FairWorkQueue : IDisposable
         private bool _isGranted;
 
         public bool IsCompleted => _isGranted;
+
+        internal string Principal => flow.Principal;
 
         internal bool IsObsolete => flow.IsClosed || isObsolete?.Invoke() == true;
 

@@ -109,7 +109,11 @@ internal sealed class KeyEndpoints
             ElementChunk? chunk = null;
             if (isPaged)
             {
-                var reader = new CollectionReader(store, key, state, context.RequestAborted) { Charge = Charge };
+                var reader = new CollectionReader(store, key, state, context.RequestAborted)
+                {
+                    Charge = Charge,
+                    MaxWorkBytes = 8L * maxBytes,
+                };
                 chunk = await reader.ReadChunkAsync(cursor ?? 0, (int)(limit ?? DefaultElementsPerPage));
                 state = reader.State;
                 if (!account.TryCoverResponse(key.Length + (state.Value?.Length ?? 0)))

@@ -176,6 +176,32 @@ public sealed class TreeTests
         Assert.InRange(refusals, 100, 3000);
     }
 
+    [Fact]
+    public void Work_on_fetched_pages_ends_at_the_timeout()
+    {
+        var store = CreateSet(5000, 1 << 20);
+        var read = CollectionOperation.Read(null, set =>
+        {
+            set.GetAt([0]);
+            store.NowMs += 6000;
+            set.GetAt(new long[10_000]);
+        });
+        Assert.StartsWith("The command on the key 'k' did not complete", store.Run(read)[0].Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Forged_page_is_rejected_if_it_has_too_many_entries_or_children_or_an_inline_node()
+    {
+        var leaf = new TreeChild(default, new TreeNode(new byte[2], 1));
+        TreeNode[] nodes =
+        [
+            new(new byte[10_000], 5000),
+            new([.. Enumerable.Repeat(leaf with { Node = null }, 2000)]),
+            new([leaf]),
+        ];
+        Assert.All(nodes, node => Assert.Throws<MalformedBytesException>(() => TreeNode.Decode(node.Encode(), node.Height)));
+    }
+
     private static GroupHarness CreateSet(int count, int maxValueBytes)
     {
         var store = new GroupHarness(maxValueBytes);

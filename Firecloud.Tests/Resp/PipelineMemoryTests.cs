@@ -1,4 +1,6 @@
 using System.Text;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
@@ -21,6 +23,39 @@ public sealed class PipelineMemoryTests
         var lines = Enumerable.Range(0, 30).SelectMany(i => commands.Replace("#", $"{i}", StringComparison.Ordinal).Split(';'));
         var responses = await client.PipelineAsync([.. lines.Select(line => line.Split(' '))]);
         Assert.All(responses, response => Assert.Matches("^:[01]$", response));
+    }
+
+    [Fact]
+    public async Task Pipeline_succeeds_when_its_copied_elements_together_exceed_the_memory_limit()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 16 MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync(["RPUSH", "list", .. Enumerable.Repeat("x", 30_000)]);
+        var responses = await client.PipelineAsync([.. Enumerable.Repeat<string[]>(["COPY", "list", "copy", "REPLACE"], 20)]);
+        Assert.All(responses, response => Assert.Equal(":1", response));
+    }
+
+    [Fact]
+    public async Task Selected_elements_are_reserved_before_the_next_operation_and_released_if_it_is_refused()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync(["RPUSH", "list", .. Enumerable.Repeat("x", 3000)]);
+        await client.ExecuteAsync("PING");
+        var connection = cluster.Resp(0).Clients.Single();
+        var (key, selectedCount, reservedBytes) = ("list"u8.ToArray(), -1, 0L);
+        var call = new CommandCall(connection, CommandTable.Find("COPY"u8.ToArray())!, [key]);
+        RespPipeline pipeline = null!;
+        call.Submit(key, CollectionOperation.Read(null, list => selectedCount = list.Select(new()).Count));
+        call.SubmitDependent(key, () =>
+        {
+            reservedBytes = pipeline.ReservedBytes;
+            return CollectionOperation.Replace(ValueKind.List, new CollectionMember[] { new(new byte[2 << 20], 1) });
+        });
+        pipeline = new RespPipeline(connection, [new PlannedCommand(call)], 0);
+        await pipeline.RunAsync();
+        Assert.Equal((RefusalCode.BadRequest, 0), (call.Refusal, selectedCount));
+        Assert.InRange(reservedBytes, 100_000, 200_000);
     }
 
     [Theory]

@@ -35,6 +35,26 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
+    public async Task FairWorkQueue_serves_only_other_principals_during_a_long_turn()
+    {
+        using var work = new FairWorkQueue();
+        Task own;
+        using (await OccupyAsync(work, isLong: true))
+        {
+            own = RunAsync(new Flow(Flow.Internal.Principal));
+            await Task.WhenAll(RunAsync(new Flow("other")), RunAsync(new Flow("other")));
+            Assert.False(own.IsCompleted);
+        }
+        await own.WaitAsync(MaxWait);
+
+        async Task RunAsync(Flow flow)
+        {
+            Assert.True(await work.TakeTurn(flow, TimeSpan.FromMilliseconds(1)) && work.IsCurrentThread);
+            await Task.Yield();
+        }
+    }
+
+    [Fact]
     public async Task Server_delays_only_the_long_pipelines_of_a_user_who_has_too_many_parsed_commands()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
@@ -138,7 +158,7 @@ public sealed class RespFairnessTests
     }
 
     // Blocks the thread of the queue until the result is disposed.
-    internal static async Task<IDisposable> OccupyAsync(FairWorkQueue work)
+    internal static async Task<IDisposable> OccupyAsync(FairWorkQueue work, bool isLong = false)
     {
         var (started, occupation) = (
             new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously),
@@ -147,6 +167,8 @@ public sealed class RespFairnessTests
         work.TakeTurn(Flow.Internal, TimeSpan.Zero)
             .OnCompleted(() =>
             {
+                if (isLong)
+                    work.MarkTurnAsLong();
                 started.SetResult();
                 occupation.Ended.Task.Wait(MaxWait);
             });

@@ -54,6 +54,23 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
         }
     }
 
+    [Fact]
+    public async Task Read_refuses_a_forged_tree_in_which_no_cursor_can_divide_the_elements()
+    {
+        await using var redis = await fixture.ResetAsync("string");
+        await using var client = FirecloudClient.For(fixture.Cluster.System(0));
+        byte[] entry = [6, 0, 0, 0, 0, 0, 0, 0];
+        var leaf = new TreeNode(Enumerable.Repeat(entry, 1000).SelectMany(bytes => bytes).ToArray(), 1000);
+        var child = new TreeChild(default, leaf) with { Node = null, PageId = 1, PageCount = 1, Separator = new byte[] { 255 } };
+        var root = new TreeRoot(1, [new(default, new TreeNode([.. Enumerable.Repeat(child, 1000)]))]);
+        await client.RunAsync("set", Operation.Put(root.Encode()) with { ValueKind = ValueKind.SetTree }, null, default);
+        var page = new StoreKey(PageKeys.Create(new Key("set"), 1, 1).Bytes) { AllowsLock = true };
+        await client.RunAsync(page, Operation.Put(leaf.Encode()), null, default);
+        using var browser = fixture.CreateBrowser("boss");
+        using var response = await browser.GetAsync(new Uri($"/api/v1/keys/set?cursor={0xFEFF_FFFF_FFFF}", UriKind.Relative));
+        Assert.Contains("would process more than", await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);
+    }
+
     private async Task<List<JsonNode>> ReadPagesAsync(string target)
     {
         List<JsonNode> pages = [await GetAsync(target)];

@@ -42,11 +42,13 @@ internal readonly record struct TreeChild
 
     /// <summary>Reads a reference and its inline nodes, which refer to the given bytes.</summary>
     /// <exception cref="MalformedBytesException">The bytes are not a valid reference.</exception>
-    public static TreeChild Read(ref ArraySegment<byte> remaining, int height)
+    public static TreeChild Read(ref ArraySegment<byte> remaining, int height, bool mayBeInline)
     {
         var separator = TreeNode.ReadSegment(ref remaining);
         if (TreeNode.ReadSegment(ref remaining) is { Count: > 0 } inline)
-            return new TreeChild(separator, TreeNode.Decode(inline, height));
+            return mayBeInline
+                ? new TreeChild(separator, TreeNode.Decode(inline, height, isInline: true))
+                : throw new MalformedBytesException("A page contains an inline node.");
         var reader = new ByteReader(remaining, 0, 0);
         var child = new TreeChild
         {
@@ -84,7 +86,6 @@ internal readonly record struct TreeChild
     /// <exception cref="MalformedBytesException">The totals differ.</exception>
     public TreeNode Verify(TreeNode node) =>
         (node.Height, node.Count, node.Bytes, node.PageCount + 1) == (Height, Count, Bytes, PageCount)
-        && node.InlineBytes == node.Size
             ? node
             : throw new MalformedBytesException($"Page {PageId} does not match its parent.");
 }

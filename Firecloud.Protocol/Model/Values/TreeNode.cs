@@ -6,6 +6,10 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal sealed class TreeNode
 {
+    // A node is searched linearly, so these limits bound the cost of a forged one. A full page has less than half as many.
+    private const int MaxEntries = 4096;
+    private const int MaxChildren = 1024;
+
     /// <summary>Creates a leaf.</summary>
     /// <param name="entries">The length-prefixed key and value of each entry.</param>
     /// <param name="count">The number of entries.</param>
@@ -57,19 +61,23 @@ internal sealed class TreeNode
 
     /// <summary>Decodes a node of the given height. The order of its keys is not validated.</summary>
     /// <exception cref="MalformedBytesException">The bytes are not a valid node.</exception>
-    public static TreeNode Decode(ArraySegment<byte> bytes, int height)
+    public static TreeNode Decode(ArraySegment<byte> bytes, int height, bool isInline = false)
     {
         if (height > 0)
         {
             List<TreeChild> children = [];
-            do children.Add(TreeChild.Read(ref bytes, height - 1));
-            while (bytes.Count > 0);
-            return new TreeNode([.. children]);
+            do children.Add(TreeChild.Read(ref bytes, height - 1, mayBeInline: isInline));
+            while (bytes.Count > 0 && children.Count < MaxChildren);
+            return bytes.Count == 0
+                ? new TreeNode([.. children])
+                : throw new MalformedBytesException($"A node has more than {MaxChildren} children.");
         }
         var count = 0;
-        for (var remaining = bytes; remaining.Count > 0; count++)
+        for (var remaining = bytes; remaining.Count > 0 && count <= MaxEntries; count++)
             TreeEntry.Read(ref remaining);
-        return new TreeNode(bytes, count);
+        return count <= MaxEntries
+            ? new TreeNode(bytes, count)
+            : throw new MalformedBytesException($"A leaf has more than {MaxEntries} entries.");
     }
 
     /// <summary>Reads a length-prefixed byte sequence without copying it.</summary>

@@ -56,7 +56,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             if (remaining is not [<= MaxHeight and var height, ..])
                 throw new MalformedBytesException($"The height of the tree is missing or exceeds {MaxHeight}.");
             remaining = remaining[1..];
-            indexes[i] = TreeChild.Read(ref remaining, height);
+            indexes[i] = TreeChild.Read(ref remaining, height, mayBeInline: true);
         }
         var root = new TreeRoot(id, indexes);
         return remaining.Count == 0 && id != 0 && root.PageCount == pageCount && Array.TrueForAll(indexes, i => i.Count == count)

@@ -29,6 +29,9 @@ internal static class CollectionCommands
     private const long MinMatchSteps = 1 << 20;
     private const long DefaultScanCount = 10;
 
+    // Drawing and encoding this many elements takes about a millisecond.
+    private const int MaxShortPickCount = 4096;
+
     private static readonly CollectionQuery AllElements = new();
 
     /// <summary>Defines a command on one key. As in Redis, its first letter other than B (blocking) indicates the type.</summary>
@@ -189,6 +192,7 @@ internal static class CollectionCommands
             return Read(call, collection => collection.Select(query), call.Count == 2 ? CollectionResponses.WriteFirst : Write);
         // One further pick proves that the count exceeds the limit.
         var pickCount = (int)-Math.Max(count, -1 - (maxBytes / HashValue.FieldOverheadBytes));
+        call.IsLong = pickCount > MaxShortPickCount;
         // Only the size of the elements that are read is reserved, so their repeats are not kept in memory.
         return Read(call, ReadCandidates, (writer, read) =>
         {

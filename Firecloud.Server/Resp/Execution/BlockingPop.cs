@@ -28,10 +28,10 @@ internal sealed class BlockingPop(CommandCall call)
         if (Plan() is { FirstRequest: null } invalid)
             return invalid.Response;
         var waiter = new Waiter(call, [.. sources.Select(key => new Key(key)).Distinct()]);
+        Client.ChargeRetainedBytes((long)BytesPerKey * waiter.Keys.Length);
         var queues = call.Server.GetWaitQueues(call.Session);
         if (!queues.ShouldQueue(waiter.Keys) && await PopAsync() is { } response)
             return response;
-        Client.ChargeRetainedBytes((long)BytesPerKey * waiter.Keys.Length);
         using var timer = call.Server.Time.CreateTimer(_ => waiter.TimeOut(), null, timeout, Timeout.InfiniteTimeSpan);
         try
         {

@@ -48,7 +48,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
     public bool IsInScript { get; init; }
 
-    /// <summary>True if the command has been found to use so much of a tree that its steps take milliseconds.</summary>
+    /// <summary>True if the command has been found to use so many elements that its steps take milliseconds.</summary>
     public bool IsLong { get; set; }
 
     /// <summary>The error with which the command was rejected before it was planned, or null.</summary>

@@ -63,7 +63,7 @@ internal sealed class ExecCommand : StoreCommand
         for (var i = 0; i < _commands.Count; i++)
         {
             bytes += await _commands[i].EvaluateAsync(workspace, pipeline);
-            Abort = workspace.Violation;
+            Abort ??= workspace.Violation;
             if (!pipeline.Admit(this, bytes, expectedBytes: bytes * _commands.Count / (i + 1)))
                 return 0;
         }

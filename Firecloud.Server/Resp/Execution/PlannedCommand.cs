@@ -68,6 +68,8 @@ internal sealed class PlannedCommand : StoreCommand
     /// <returns>Null, or a phase that the caller must pass to <see cref="FetchAsync"/> before it repeats the call.</returns>
     public Phase? TryRun(RespRequest request, Workspace workspace, out Operation? operation)
     {
+        if (Call.IsLong)
+            Call.Server.Work.MarkTurnAsLong();
         operation = _interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
         var result = Skipped;
         var phase = operation is null ? null : workspace.TryRun(request.Key, operation, out result, mustBeShort: !Call.IsLong);
@@ -86,6 +88,7 @@ internal sealed class PlannedCommand : StoreCommand
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
         var (valueBytes, selectedBefore, pagesBefore) = (0L, workspace.SelectedBytes, workspace.PageBytes);
+        var hasDependentWrite = false;
         _interrupted = null;
         for (var request = Call.FirstRequest; request is not null; )
         {
@@ -112,6 +115,11 @@ internal sealed class PlannedCommand : StoreCommand
                 return 0; // The workspace has a violation, which aborts the command.
             Call.Server.Node.LargeValues.Trees.Set(request.Key, kind);
             valueBytes += request.Result.Value?.Length ?? 0;
+            hasDependentWrite |= request.CreateOperation is not null;
+            // The results stay in memory while the command waits for its next step.
+            var heldBytes = (Call.IsLong ? valueBytes : 0) + workspace.SelectedBytes - selectedBefore;
+            if (heldBytes >= Reservation.MinBytes && !pipeline.AdmitIntermediate(heldBytes))
+                return 0;
             request = request.Next;
         }
         // A selected element keeps its whole page in memory.
@@ -121,11 +129,12 @@ internal sealed class PlannedCommand : StoreCommand
         if (!IsInExec && Call.Client.Notifications.Tracking is not null)
             _evaluation = (workspace, workspace.CommandNumber);
         var isLarge = selectedBytes >= MinCompactedBytes;
+        var storesElements = isLarge && hasDependentWrite; // Such a command usually responds with a number.
         // The response of PUBLISH contains the number of receivers, which is known only after the commit.
-        if (Publishes || !(IsInExec || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
+        if (Publishes || !(IsInExec || storesElements || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
             return valueBytes;
         using (await Call.Account.BeginStepAsync(GetCost(runsHandler: true)))
-            return Encode(valueBytes, findsOnlyErrors: isLarge && !Call.Spec.IsExpensive);
+            return Encode(valueBytes, findsOnlyErrors: isLarge && !storesElements && !Call.Spec.IsExpensive);
     }
 
     /// <inheritdoc/>

@@ -93,7 +93,7 @@ internal sealed class RespPipeline : Pipeline
             if (Client.Account.Flow.IsClosed)
                 throw new OperationCanceledException();
             var responseBytes = await command.EvaluateAsync(workspace, this);
-            if (Admit(command, responseBytes, responseBytes))
+            if (Admit(command, responseBytes, responseBytes) && workspace.Violation is null)
                 Retain(command, responseBytes, Math.Max(0, workspace.WrittenBytes - writtenBefore));
             else
                 command.ReleaseResults();
@@ -101,6 +101,7 @@ internal sealed class RespPipeline : Pipeline
         catch (ScriptStoppedException e)
         {
             command.Abort = e.Result;
+            command.ReleaseResults();
         }
         catch (Exception e)
         {
@@ -128,6 +129,9 @@ internal sealed class RespPipeline : Pipeline
             Reserve(command, Math.Min(MaxBytes, Math.Max(2 * ReservedBytes, otherBytes + expectedBytes)));
         return command is { Abort: null, IsDeferred: false };
     }
+
+    /// <summary>Acts like <see cref="Admit"/> for the memory that the current command holds between its operations.</summary>
+    public bool AdmitIntermediate(long bytes) => Admit(_evaluated[^1], bytes, bytes);
 
     /// <summary>Defers a long read, which the connection then submits in a pipeline that runs alone.</summary>
     public void DeferLongRead(StoreCommand command) => (command.IsDeferred, WantedBytes) = (true, LongReadBytes);
