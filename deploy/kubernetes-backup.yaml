@@ -22,6 +22,11 @@ spec:
     spec:
       # A job that hangs would prevent all later jobs.
       activeDeadlineSeconds: 43200
+      # Exit code 1 means that the backup lacks a corrupt collection. Each retry would only add another such file.
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: { operator: In, values: [1] }
       template:
         metadata:
           # The network policy admits this label. The label of the nodes would add the pod to their services and disruption budget.

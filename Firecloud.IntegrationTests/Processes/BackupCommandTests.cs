@@ -1,4 +1,6 @@
 using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -10,6 +12,18 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Fact]
+    public async Task Backup_exits_with_code_1_when_it_omits_a_corrupt_collection()
+    {
+        await node.Client.HashSetAsync("tree", Enumerable.Range(0, 3000).ToDictionary(i => $"field{i}", i => $"{i}"));
+        var root = TreeRoot.Decode(ValueKind.HashTree, (await node.Client.GetAsync("tree"))!.StoredBytes.ToArray());
+        var page = PageKeys.Create(new Key("tree"), root.Id, root.GetPages().First().PageId);
+        await node.Client.RunAsync(new StoreKey(page.Bytes) { AllowsLock = true }, Operation.Delete(), null, default);
+
+        Assert.Contains("lacks tree", (await RunAsync(1, "backup", _directory)).Output, StringComparison.Ordinal);
+        await node.Client.DeleteAsync("tree");
+    }
 
     [Fact]
     public async Task Backup_and_export_files_round_trip_all_keys()

@@ -78,7 +78,7 @@ internal static class BackupCommands
                     );
                     return () =>
                         name == BackupStreams.Name
-                            ? ExitCodes.Success
+                            ? GetExitCode(summary)
                             : PrintSummary(parseResult.GetValue(json), $"Saved {FormatSize(summary)} to {summary.File}", summary);
                 })
         );
@@ -412,10 +412,14 @@ internal static class BackupCommands
         }
     }
 
+    // Unlike the missing shards of a partial backup, a corrupt key is an omission that the operator has not requested.
+    private static int GetExitCode(BackupSummary summary) =>
+        summary.CorruptKeys.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
+
     private static int PrintSummary(bool json, string text, BackupSummary summary) =>
         Printer.PrintResult(
             json,
-            ExitCodes.Success,
+            GetExitCode(summary),
             string.Join('\n', DescribeOmissions(summary).Prepend(text)),
             ("file", summary.File),
             ("cluster", summary.Header.ClusterId.ToString("x16", CultureInfo.InvariantCulture)),
