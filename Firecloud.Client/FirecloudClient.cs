@@ -240,7 +240,7 @@ public sealed class FirecloudClient : IFirecloudClient
     )
     {
         var put = ClientOperations.CreatePut(value, expiry) with { ReturnsOld = true };
-        return CallAsync(key, put, ResultConverter.ToReplaceResult, cancellationToken);
+        return Replacements.RunAsync(Operations, CheckCall(key), put, expiry, cancellationToken);
     }
 
     /// <inheritdoc/>
@@ -249,7 +249,7 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc/>
     public Task<ReplaceResult> GetAndDeleteAsync(StoreKey key, CancellationToken cancellationToken = default) =>
-        CallAsync(key, Operation.Delete(returnsOld: true), ResultConverter.ToReplaceResult, cancellationToken);
+        Replacements.RunAsync(Operations, CheckCall(key), Operation.Delete(returnsOld: true), default, cancellationToken);
 
     /// <inheritdoc/>
     public Task<CompareAndSetResult> CompareAndSetAsync(

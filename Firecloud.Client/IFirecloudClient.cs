@@ -70,6 +70,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     );
 
     /// <summary>Sets the value of a key like <see cref="PutAsync"/>, and returns the previous value.</summary>
+    /// <remarks>A list or a large collection is read first, with the limits of <see cref="HashGetAllAsync"/>.</remarks>
     /// <returns>The previous value and the version of the new value.</returns>
     /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
     Task<ReplaceResult> GetAndPutAsync(
@@ -85,6 +86,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     Task<bool> DeleteAsync(StoreKey key, CancellationToken cancellationToken = default);
 
     /// <summary>Deletes a key and returns its previous value.</summary>
+    /// <remarks>A list or a large collection is read first, with the limits of <see cref="HashGetAllAsync"/>.</remarks>
     /// <returns>The previous value, which is null if the key did not exist.</returns>
     /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
     Task<ReplaceResult> GetAndDeleteAsync(StoreKey key, CancellationToken cancellationToken = default);

@@ -47,12 +47,11 @@ internal static class ResultConverter
             result.Value is null
                 ? default(StoreValue?)
                 : new StoreValue(ValueFormat.ToDisplayBytes(result.Value, result.ValueKind).ToArray()),
-            result.ValueKnown && !ValueKinds.IsTree(result.ValueKind),
+            result.ValueKnown,
             ToVersion(result)
         )
         {
             PreviousType = (EntryType)ValueKinds.ToType(result.ValueKind),
-            PreviousCount = result.ValueKind == ValueKind.String ? null : ToEntry(result)?.Count,
         };
 
     public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>

@@ -1,4 +1,5 @@
 using Firecloud.Client.Connections;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -18,16 +19,13 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     // A group also serves calls whose timeouts are longer than the default.
     private const int MinGroupTimeoutMs = 2000;
 
-    // After this time, a call tries the owner again, because a small hash may have replaced the tree.
-    private const int HintLifetimeMs = 5000;
-
     private readonly GroupQueue _queue = new(runner.Context, Math.Max(MinGroupTimeoutMs, (int)timeout.TotalMilliseconds));
-    private readonly Hint?[] _hints = new Hint?[256];
+    private readonly TreeKeys _treeKeys = new();
 
     public long NowMs => runner.Context.NowMs;
 
-    /// <summary>Returns true if a recent call on a key has needed a tree. The result is only a hint.</summary>
-    public bool IsLikelyTree(Key key) => GetHint(key) is { } hint && hint.Key == key && NowMs < hint.EndMs;
+    /// <summary>Returns true if the latest call on a key has needed a tree. The result is only a hint.</summary>
+    public bool IsLikelyTree(Key key) => _treeKeys.Contains(key);
 
     /// <summary>Returns true if a direct attempt has written nothing because only a tree can take its fields.</summary>
     public bool IsNeededAfter(ClientCall call, in OperationResult result) =>
@@ -42,7 +40,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     public async Task RunAsync(ClientCall call, long startMs, bool isFirstAttempt, CancellationToken cancellationToken)
     {
         if (!isFirstAttempt)
-            GetHint(call.Key) = new Hint(call.Key, NowMs + HintLifetimeMs);
+            _treeKeys.Set(call.Key, ValueKind.HashTree);
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         stop.CancelAfter((int)Math.Max(0, startMs + call.TimeoutMs - NowMs));
         OperationResult result;
@@ -69,14 +67,12 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
     }
 
-    private ref Hint? GetHint(Key key) => ref _hints[key.GetHashCode() & (_hints.Length - 1)];
-
     private async Task<OperationResult> CommitAsync(ClientCall call, CancellationToken stop)
     {
         for (var priority = runner.CreatePriority(); ; )
         {
             stop.ThrowIfCancellationRequested();
-            var write = new Write(call) { Keys = { new(call.Key, MayWrite: true, NeedsValue: true) } };
+            var write = new Write(call, _treeKeys) { Keys = { new(call.Key, MayWrite: true, NeedsValue: true) } };
             (write.NeedsLock, write.Bytes) = (true, call.Operation.Value!.Length);
             var pipeline = new WritePipeline(write, priority);
             lock (_queue)
@@ -140,9 +136,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
     }
 
-    private sealed record Hint(Key Key, long EndMs);
-
-    private sealed class Write(ClientCall call) : GroupCommand
+    private sealed class Write(ClientCall call, TreeKeys treeKeys) : GroupCommand
     {
         public OperationResult Evaluated { get; private set; }
 
@@ -154,6 +148,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
             while (workspace.TryRun(call.Key, call.Operation, out result) is { } fetch)
                 yield return fetch;
             Evaluated = result;
+            treeKeys.Set(call.Key, workspace.GetKind(call.Key));
             // A completed call may have reported a refusal, so it must not commit.
             if (!call.TryMarkSent() && call.IsCompleted)
                 Abort = FailureResults.Cancelled;

@@ -107,20 +107,17 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
 /// <param name="PreviousValue">
 /// The value before the write, or null if the key did not exist or the cluster has discarded the value. A collection is returned
-/// as JSON or as a summary, as in <see cref="Entry.Text"/>.
+/// as JSON, as in <see cref="Entry.Text"/>.
 /// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
-/// and the cluster has since discarded the previous value. A value that is returned as a summary is also unknown.
+/// and the cluster has since discarded the previous value.
 /// </param>
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
 {
     /// <summary>Gets the data type of the previous value, which is a string if <see cref="PreviousValue"/> is null.</summary>
     public EntryType PreviousType { get; init; }
-
-    /// <summary>Gets the number of elements of the previous value, or null unless it was a collection.</summary>
-    public long? PreviousCount { get; init; }
 }
 
 /// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>

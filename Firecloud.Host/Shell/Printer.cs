@@ -260,24 +260,19 @@ internal static class Printer
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
         ReadOnlyMemory<byte>? previous = replaceResult.PreviousValue?.Bytes.AsMemory();
-        var text =
-            replaceResult.IsPreviousValueKnown || previous is not null
-                ? EscapeValue(previous, Absent)
-                : Encoding.UTF8.GetBytes(PreviousValueUnknown);
+        var text = replaceResult.IsPreviousValueKnown
+            ? EscapeValue(previous, Absent)
+            : Encoding.UTF8.GetBytes(PreviousValueUnknown);
         (string, JsonNode?)[] type =
             replaceResult.PreviousType == EntryType.String
                 ? []
-                :
-                [
-                    ("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType)),
-                    ("oldCount", replaceResult.PreviousCount),
-                ];
+                : [("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType))];
         return PrintResult(
             json,
             code,
             text,
             [
-                replaceResult.IsPreviousValueKnown ? CreateJsonField("old", previous) : ("old", null),
+                CreateJsonField("old", previous),
                 .. type,
                 ("oldKnown", replaceResult.IsPreviousValueKnown),
                 ("version", $"{replaceResult.Version}"),

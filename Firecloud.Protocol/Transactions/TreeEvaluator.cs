@@ -122,6 +122,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         {
             Value = tree.Root.CreatePlaceholder(),
             ValueKind = ValueKinds.ToTree(tree.Type),
+            ReturnsOld = false,
             Update = operation.Update is { } update ? update with { Change = UpdateChange.Set } : null,
         };
         var result = key.Run(write, int.MaxValue);

@@ -1,3 +1,4 @@
+using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Client.Keys;
@@ -67,9 +68,43 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         });
         await using var redis = await fixture.Cluster.ConnectAsync();
         Assert.Matches("hash.*:200", await redis.ExecuteAsync("FIRECLOUD.RANGE", "PREFIX", _key, "WITHVALUES"));
-        var old = await _client.GetAndDeleteAsync(_key);
-        Assert.Equal((EntryType.Hash, 200L), (old.PreviousType, old.PreviousCount));
-        Assert.Equal((false, Summary), (old.IsPreviousValueKnown, old.PreviousValue?.Text));
+    }
+
+    [Theory, InlineData(null, false), InlineData("new", false), InlineData("new", true)]
+    public async Task Write_that_returns_the_previous_value_returns_all_elements(string? value, bool keepsExpiry)
+    {
+        await _client.HashSetAsync(_key, CreateFields(200));
+        await _client.ExpireAsync(_key, Expiry.After(TimeSpan.FromHours(1)));
+        var old = value is null
+            ? await _client.GetAndDeleteAsync(_key)
+            : await _client.GetAndPutAsync(_key, value, keepsExpiry ? Expiry.Keep : default);
+        Assert.Equal((EntryType.Hash, true, 200), (old.PreviousType, old.IsPreviousValueKnown, CountFields(old)));
+        var entry = await _client.GetAsync(_key);
+        Assert.Equal((value, keepsExpiry, old.Version), (entry?.Text, entry?.ExpiresAt is not null, entry?.Version ?? default));
+    }
+
+    [Fact]
+    public async Task GetAndDelete_returns_a_field_that_is_added_while_it_reads_the_tree()
+    {
+        var store = await CreateStoreAsync();
+        var held = store.Hold(request => PageKeys.Contains(request.Key.Span));
+        var deleting = store.Client.GetAndDeleteAsync(_key);
+        var release = await held;
+        await _client.HashSetAsync(_key, "late", "1");
+        release();
+        Assert.Equal(201, CountFields(await deleting));
+    }
+
+    [Fact]
+    public async Task Writes_skip_the_owner_until_the_key_is_no_longer_a_tree()
+    {
+        var store = await CreateStoreAsync();
+        await store.Client.HashIncrementAsync(_key, "n");
+        await _client.DeleteAsync(_key);
+        await store.Client.HashIncrementAsync(_key, "n");
+        Assert.Equal(1, store.DirectEdits);
+        await store.Client.HashIncrementAsync(_key, "n");
+        Assert.Equal(2, store.DirectEdits);
     }
 
     [Fact]
@@ -206,6 +241,8 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         Assert.Contains("corrupt", refusal.Message, StringComparison.Ordinal);
     }
 
+    private static int CountFields(ReplaceResult result) => JsonNode.Parse(result.PreviousValue!.Value.Text)!.AsObject().Count;
+
     private static async Task AssertRefusedAsync(RefusalReason reason, Task operation) =>
         Assert.Equal(reason, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => operation)).Reason);
 
@@ -232,7 +269,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         return store;
     }
 
-    // Responds to a direct write synchronously, so that a call has joined its group when the method returns.
+    // Responds to a direct edit synchronously, so that a call has joined its group when the method returns.
     private sealed class InterceptingStore(IStore inner) : IStore
     {
         private readonly TaskCompletionSource<Action> _held = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -242,6 +279,8 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         public FirecloudClient Client { get; set; } = null!;
 
         public int Commits => _commits;
+
+        public int DirectEdits { get; private set; }
 
         public CellView? Cells => inner.Cells;
 
@@ -259,7 +298,9 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
 
         public void Submit(PendingRequest request)
         {
-            if (request.Operation.IsRead)
+            var isEdit = CollectionEdit.GetEditedType(request.Operation) is not null;
+            DirectEdits += isEdit ? 1 : 0;
+            if (!isEdit)
                 inner.Submit(request);
             else if (request.TryMarkSent())
                 request.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.NeedsTree });

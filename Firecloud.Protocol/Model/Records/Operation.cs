@@ -88,6 +88,7 @@ internal record Operation
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
+    /// <remarks>Such an operation never replaces a tree, because the owner could return only the root.</remarks>
     public bool ReturnsOld { get; init; }
 
     /// <summary>Gets a value indicating whether a get or update returns the expiration time of the value.</summary>
@@ -297,6 +298,8 @@ internal record Operation
     {
         switch (Kind)
         {
+            case OperationKind.Put or OperationKind.Delete when ReturnsOld && ValueKinds.IsTree(record.ValueKind):
+                return Decision.NoChange(Outcome.NeedsTree);
             case OperationKind.Put:
                 return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs, ValueKind = ValueKind };
             case OperationKind.Delete:

@@ -18,7 +18,7 @@ internal enum Outcome : byte
     /// <summary>A step of a transaction was not executed, because an older transaction has locked the key.</summary>
     Conflict = 5,
 
-    /// <summary>Nothing was changed, because the collection is or would become a tree, which only a group can edit.</summary>
+    /// <summary>Nothing was changed, because the collection is or would become a tree, whose pages an owner cannot use.</summary>
     NeedsTree = 6,
 }
 

@@ -233,6 +233,8 @@ internal sealed record Update
             return Decision.NoChange(Outcome.NotMatched);
         if (HashEdit.IsHashChange(Change) || Change == UpdateChange.EditCollection)
             return EditFields(operation, record, maxValueBytes, expiresAt);
+        if (operation.ReturnsOld && ValueKinds.IsTree(record.ValueKind))
+            return Decision.NoChange(Outcome.NeedsTree);
         switch (Change)
         {
             case UpdateChange.Keep:

@@ -1,0 +1,50 @@
+using Firecloud.Client.Calls;
+using Firecloud.Client.Entries;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Logs;
+
+namespace Firecloud.Client.Keys;
+
+/// <summary>Implements the writes that return the previous value.</summary>
+internal static class Replacements
+{
+    private const int MaxAttempts = 4;
+
+    /// <summary>Executes a put or a delete that has <see cref="Operation.ReturnsOld"/> and the given expiration.</summary>
+    public static async Task<ReplaceResult> RunAsync(
+        StoreOperations store,
+        StoreKey key,
+        Operation write,
+        Expiry expiry,
+        CancellationToken token
+    )
+    {
+        if (expiry == default)
+            expiry = Expiry.Never; // A conditional write would keep the expiration by default.
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
+        {
+            var result = await store.CallAsync(key, write, state => state, token).ConfigureAwait(false);
+            if (result.Outcome != Outcome.NeedsTree)
+                return ResultConverter.ToReplaceResult(result);
+            // The pages of a replaced tree are garbage, so the elements must be read before the write.
+            var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
+            var elements = await reader.ReadAllAsync().ConfigureAwait(false);
+            if (!ValueKinds.IsTree(reader.State.ValueKind))
+                continue;
+            var type = ValueKinds.ToType(reader.State.ValueKind);
+            var previous = new StoreValue(ValueFormat.ToDisplayBytes(type, elements).ToArray());
+            var replace = ClientOperations.CreateConditional(UpdateCondition.VersionEquals, write.Value, expiry) with
+            {
+                ExpectedVersion = reader.State.Version,
+            };
+            result = await store.CallAsync(key, replace, state => state, token).ConfigureAwait(false);
+            if (result.Outcome == Outcome.Applied)
+                return new ReplaceResult(previous, true, ResultConverter.ToVersion(result)) { PreviousType = (EntryType)type };
+        }
+        throw new FirecloudRefusedException(
+            RefusalReason.Busy,
+            $"The collection {Escaping.Word(key.Bytes)} has changed during each of {MaxAttempts} attempts to read it. Nothing "
+                + "was written. Pause its writers, or use the Redis command RENAME first."
+        );
+    }
+}
