@@ -5,10 +5,11 @@ namespace Firecloud.Storage;
 
 internal static class RocksTuning
 {
-    // A table file is compacted if any window of 1024 consecutive keys contains at least 512 deletions. The compaction reclaims
-    // space and removes deletion markers that would slow down scans.
-    private const int DeletionWindow = 1024;
-    private const int DeletionTrigger = 512;
+    // A table file is compacted if three quarters of its rows, or of any window of consecutive rows, are deletions. This
+    // reclaims space and removes deletion markers that would slow down scans. The window exceeds the number of pages in
+    // a write buffer, because the garbage collection of a busy tree would otherwise cause a compaction after every flush.
+    private const int DeletionWindow = 32_768;
+    private const double DeletionRatio = 0.75;
 
     // Split the block cache into four shards instead of RocksDB's default of 64. A block larger than a shard is never cached, so
     // small shards would exclude large values. Four shards are enough, because few threads use the cache.
@@ -84,7 +85,12 @@ internal static class RocksTuning
         native.rocksdb_cache_destroy(cache); // The options keep their own references to the cache.
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
         native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
-        native.rocksdb_options_add_compact_on_deletion_collector_factory(database.Handle, DeletionWindow, DeletionTrigger);
+        native.rocksdb_options_add_compact_on_deletion_collector_factory_del_ratio(
+            database.Handle,
+            DeletionWindow,
+            (nuint)(DeletionWindow * DeletionRatio),
+            DeletionRatio
+        );
         if (options.CompactionBytesPerSecond > 0)
         {
             var limiter = native.rocksdb_ratelimiter_create(options.CompactionBytesPerSecond, RefillMicroseconds, Fairness);
