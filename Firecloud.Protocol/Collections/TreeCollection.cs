@@ -16,6 +16,9 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     private const int ByScore = 1;
     private const int MaxScanBytes = 1 << 20;
 
+    // A removal looks up each member, which takes time even if it writes few pages.
+    private const int BytesPerRemoval = 64;
+
     private readonly TreeReader _reader = new(key, root?.Id ?? 0, pages);
     private readonly TreeChild[] _indexes = root?.Indexes
         ?? (type == ValueKind.SortedSet ? [TreeEditor.Empty, TreeEditor.Empty] : [TreeEditor.Empty]);
@@ -33,9 +36,10 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     {
         pages.CountSelection(key, names.Count);
         var found = new CollectionMember?[names.Count];
+        var seeker = new TreeSeeker(_reader, _indexes[ByName]);
         for (var i = 0; i < found.Length; i++)
         {
-            if (_reader.Seek(_indexes[ByName], IndexKeys.ForName(names[i])).Entry is { } entry)
+            if (seeker.Seek(IndexKeys.ForName(names[i])).Entry is { } entry)
                 found[i] = ToMember(ByName, entry);
         }
         pages.ThrowIfMissing();
@@ -146,6 +150,29 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public TreeCollection Clear() => new(key, type, null, pages);
 
+    /// <summary>Removes the members that a query selects from a set or a sorted set.</summary>
+    /// <param name="query">The query.</param>
+    /// <param name="count">The result of <see cref="CountOf"/>.</param>
+    public TreeCollection Remove(CollectionQuery query, long count)
+    {
+        var maxCount = pages.Limits.MaxTreeWriteBytes / BytesPerRemoval;
+        if (count == Count)
+            return Clear();
+        if (count <= maxCount)
+            return Replace(Select(query), []);
+        if (Count - count > maxCount || query.Order == CollectionOrder.Shuffled || FindBounds(query) is not var (start, end))
+            throw new CollectionRefusedException(
+                key,
+                $"would remove {count} elements, but the limit is {maxCount}",
+                "Remove at most 1,000 elements at a time."
+            );
+        var (index, skipped) = (_indexes.Length - 1, query.GetRange(end - start).First);
+        var first = query.Order == CollectionOrder.Descending ? end - skipped - count : start + skipped;
+        // The tree keeps its ID, so that running iterations continue.
+        var empty = new TreeCollection(key, type, new TreeRoot(_reader.TreeId, Clear()._indexes), pages);
+        return empty.Replace([], [.. GetRange(index, 0, first), .. GetRange(index, first + count, Count)]);
+    }
+
     /// <summary>Removes existing elements from a hash, set or sorted set, and adds others whose names are then unused.</summary>
     public TreeCollection Replace(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added)
     {
@@ -155,19 +182,19 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         {
             changes[index] = new(removed.Length + added.Length);
             foreach (var member in removed)
-            {
-                var (position, entry) = _reader.Seek(_indexes[index], ToEntry(index, member).Key);
-                changes[index].Add(new TreeChange(position, 1));
-                isConsistent &= entry is not null;
-            }
+                changes[index].Add(new TreeChange(0, 1, ToEntry(index, member)));
             foreach (var member in added)
+                changes[index].Add(new TreeChange(0, 0, ToEntry(index, member)));
+            changes[index].Sort();
+            var seeker = new TreeSeeker(_reader, _indexes[index]);
+            foreach (ref var change in CollectionsMarshal.AsSpan(changes[index]))
             {
-                var entry = ToEntry(index, member);
-                changes[index].Add(new TreeChange(_reader.Seek(_indexes[index], entry.Key).Position, 0, entry));
+                var (position, entry) = seeker.Seek(change.Entry.Key);
+                isConsistent &= change.RemovedCount == 0 || entry is not null;
+                change = new TreeChange(position, change.RemovedCount, change.RemovedCount == 0 ? change.Entry : default);
             }
         }
         pages.ThrowIfMissing();
-        Array.ForEach(changes, list => list.Sort());
         return isConsistent ? Apply(changes) : throw new MalformedBytesException("An index lacks an element.");
     }
 
@@ -228,7 +255,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     private long Seek(int index, byte[] indexKey)
     {
-        var position = _reader.Seek(_indexes[index], indexKey).Position;
+        var position = new TreeSeeker(_reader, _indexes[index]).Seek(indexKey).Position;
         pages.ThrowIfMissing();
         return position;
     }

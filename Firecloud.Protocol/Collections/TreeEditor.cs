@@ -13,11 +13,11 @@ internal readonly record struct TreeChange(long Position, long RemovedCount, Tre
 {
     public long End => Position + RemovedCount;
 
-    /// <inheritdoc/>
+    /// <summary>Orders changes by key, and puts an insertion before the removal of the entry that it replaces.</summary>
     public int CompareTo(TreeChange other) =>
-        (Position, RemovedCount).CompareTo((other.Position, other.RemovedCount)) is not 0 and var order
+        Entry.Key.AsSpan().SequenceCompareTo(other.Entry.Key) is not 0 and var order
             ? order
-            : Entry.Key.AsSpan().SequenceCompareTo(other.Entry.Key);
+            : RemovedCount.CompareTo(other.RemovedCount);
 }
 
 /// <summary>Creates changed copies of trees. All new nodes are inline.</summary>

@@ -27,9 +27,10 @@ internal static class TreeOperations
     {
         var count = tree.CountOf(query);
         var result = CreateResult(count > 0 ? Outcome.Applied : Outcome.NotMatched, count);
-        var members = count < tree.Count || operation.ReturnsOld ? tree.Select(query) : default;
-        var changed = count < tree.Count ? tree.Replace(members, []) : tree.Clear();
-        return (changed, operation.ReturnsOld ? WithValue(result, CollectionValue.Encode(tree.Type, members), tree) : result);
+        var changed = tree.Remove(query, count);
+        if (operation.ReturnsOld)
+            result = WithValue(result, CollectionValue.Encode(tree.Type, tree.Select(query)), tree);
+        return (changed, result);
     }
 
     private static (TreeCollection, OperationResult) Edit(TreeCollection tree, Operation operation)

@@ -13,31 +13,6 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
 {
     public TreeNode? Load(in TreeChild child) => Pages.Load(Key, TreeId, child);
 
-    /// <summary>Returns the number of entries below a key, and the entry with that key if there is one.</summary>
-    public (long Position, TreeEntry? Entry) Seek(in TreeChild tree, ReadOnlySpan<byte> key)
-    {
-        var (node, position) = (Load(tree), 0L);
-        while (node is { Height: > 0, Children: var children })
-        {
-            var (low, high) = (0, children.Length - 1);
-            while (low < high)
-            {
-                var middle = (low + high + 1) / 2;
-                (low, high) = key.SequenceCompareTo(children[middle].Separator) >= 0 ? (middle, high) : (low, middle - 1);
-            }
-            for (var i = 0; i < low; i++)
-                position += children[i].Count;
-            node = Load(children[low]);
-        }
-        for (var remaining = node?.Entries ?? default; remaining.Count > 0; position++)
-        {
-            var entry = TreeEntry.Read(ref remaining);
-            if (key.SequenceCompareTo(entry.Key) is <= 0 and var order)
-                return (position, order == 0 ? entry : null);
-        }
-        return (position, null);
-    }
-
     /// <summary>Returns the entry at a position within the tree.</summary>
     public TreeEntry GetAt(in TreeChild tree, long position)
     {

@@ -97,6 +97,27 @@ public sealed class TreeTests
         Assert.InRange(store.Root.PageCount, 0, 35);
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public void Large_removal_is_refused_early_unless_it_keeps_few_members(bool isDescending)
+    {
+        var store = new GroupHarness(SmallValueBytes);
+        foreach (var chunk in Enumerable.Range(0, 17_000).Chunk(1000))
+            store.Run(CollectionEdit.Add(chunk.Select(i => (Bytes($"{i}"), (double)i)), ScoreOptions.None));
+        var order = isDescending ? CollectionOrder.Descending : CollectionOrder.Ascending;
+        var (query, id) = (new CollectionQuery { MinScore = 1, Order = order }, store.Root!.Id);
+        store.PageGets = 0;
+        Assert.Matches("'k' would remove 8193 elements, but the limit is 8192", Remove(8193).Message);
+        Assert.Equal(16_996, Remove(16_996).Number);
+        Assert.InRange(store.PageGets, 1, 50);
+        Assert.Equal(id, store.Root.Id);
+        Assert.Equal(
+            ["0", "1", isDescending ? "16998" : "2", "16999"],
+            store.Read(tree => tree.Select(new()).Select(member => GetName(tree.Find([.. member.Name])!.Value)).ToArray())
+        );
+
+        OperationResult Remove(int count) => store.Run(CollectionEdit.Remove(ValueKind.SortedSet, query.Take(2, count)))[0];
+    }
+
     [Fact]
     public void Command_may_change_more_roots_than_fit_into_a_commit()
     {

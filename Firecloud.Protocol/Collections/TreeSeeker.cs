@@ -1,0 +1,55 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>Finds keys in one index. Keys in ascending order share one pass over each leaf.</summary>
+/// <param name="reader">The source of the nodes, whose rule for missing pages applies.</param>
+/// <param name="tree">The index.</param>
+internal struct TreeSeeker(TreeReader reader, TreeChild tree)
+{
+    private TreeChild _current; // A leaf or a missing page.
+    private ArraySegment<byte> _remaining;
+    private ArraySegment<byte>? _lastKey;
+    private ArraySegment<byte>? _endKey;
+    private long _position;
+
+    /// <summary>Returns the number of entries below a key, and the entry with that key if there is one.</summary>
+    public (long Position, TreeEntry? Entry) Seek(ArraySegment<byte> key)
+    {
+        if (_lastKey is { } last && Compare(key, last) >= 0 && (_endKey is not { } end || Compare(key, end) < 0))
+            reader.Load(_current); // Each key must count toward the limit for work.
+        else
+            Descend(key);
+        _lastKey = key;
+        for (var rest = _remaining; rest.Count > 0; _remaining = rest, _position++)
+        {
+            var entry = TreeEntry.Read(ref rest);
+            if (Compare(key, entry.Key) is <= 0 and var order)
+                return (_position, order == 0 ? entry : null);
+        }
+        return (_position, null);
+    }
+
+    private static int Compare(ReadOnlySpan<byte> first, ReadOnlySpan<byte> second) => first.SequenceCompareTo(second);
+
+    private void Descend(ReadOnlySpan<byte> key)
+    {
+        var (node, position) = (reader.Load(_current = tree), 0L);
+        _endKey = null;
+        while (node is { Height: > 0, Children: var children })
+        {
+            var (low, high) = (0, children.Length - 1);
+            while (low < high)
+            {
+                var middle = (low + high + 1) / 2;
+                (low, high) = Compare(key, children[middle].Separator) >= 0 ? (middle, high) : (low, middle - 1);
+            }
+            for (var i = 0; i < low; i++)
+                position += children[i].Count;
+            if (low + 1 < children.Length)
+                _endKey = children[low + 1].Separator;
+            node = reader.Load(_current = children[low]);
+        }
+        (_remaining, _position) = (node?.Entries ?? default, position);
+    }
+}
