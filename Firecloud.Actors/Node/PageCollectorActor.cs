@@ -36,6 +36,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // Writers slow down while the running collectors have this many more garbage pages than live pages.
     private const int MaxExcessPages = 32_768;
 
+    // The same limit for the keys that wait for a backup. It is higher, so that a short backup delays no write.
+    private const int MaxRetainedPages = 4 * MaxExcessPages;
+
     // The reads for one key cost about as much as deleting this many pages.
     private const int PagesPerKey = 16;
 
@@ -91,7 +94,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 Unhandled(message);
                 break;
         }
-        node.Counters.IsPageCollectorBehind = _excessPages > MaxExcessPages;
+        node.Counters.IsPageCollectorBehind =
+            _excessPages > MaxExcessPages
+            || Math.Max(_frequentScan.LastRetainedPages, _fullScan.LastRetainedPages) > MaxRetainedPages;
         node.Counters.GarbagePostponedMs = (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
     }
 
@@ -113,7 +118,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private void Rest(Scan scan)
     {
         Delay(scan, TimeSpan.FromMilliseconds(scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest)), () => Start(scan));
-        (scan.IsRunning, scan.ReadKeys) = (false, 0);
+        (scan.IsRunning, scan.ReadKeys, scan.LastRetainedPages, scan.RetainedPages) = (false, 0, scan.RetainedPages, 0);
     }
 
     private void Continue(Scan scan)
@@ -160,6 +165,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         var shard = found.Key.Shard(_configuration.Shards);
         if (scan == _fullScan)
             _highestSeen[shard] = RecordVersion.Max(_highestSeen[shard], found.Modified);
+        scan.RetainedPages += found.HasBackup ? found.ExcessPages : 0;
         var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
         if (!isDue || _deferred.Contains(found.Key))
             return;
@@ -278,6 +284,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         public Queue<Candidate> Found { get; } = new();
 
         public int ListedPages { get; set; }
+
+        // The excess garbage that backups retain, in the current pass and in the last complete one.
+        public long RetainedPages { get; set; }
+
+        public long LastRetainedPages { get; set; }
 
         public void Read(IOpenStore store, byte[] start, int shards, Predicate<int> isCollected)
         {

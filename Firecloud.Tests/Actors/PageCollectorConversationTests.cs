@@ -95,6 +95,21 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         AssertOnlyTreeRemains();
     }
 
+    [Fact]
+    public void Collector_is_behind_while_a_backup_retains_much_garbage()
+    {
+        AddGarbage(Key, 140_000);
+        Write(Backups, [1]);
+
+        Run(seconds: 2);
+        Assert.Equal((0, true), (_requests, _counters.IsPageCollectorBehind));
+        Write(Backups, null);
+        Run(seconds: 12);
+
+        AssertOnlyTreeRemains();
+        Assert.False(_counters.IsPageCollectorBehind);
+    }
+
     [Theory, InlineData(true), InlineData(false)]
     public void Collector_reports_the_age_of_work_that_a_backup_or_a_suspension_postpones(bool isBackup)
     {
