@@ -36,6 +36,7 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
             await _cluster.UntilAsync(node, s =>
                 s.ScaleOut?.ControlPlane?.Nodes.Count(n => n is { Spare: true, Reachable: true }) == 4
             );
+        await _cluster.UntilClusterIdConfirmedAsync();
 
         await ExpectAsync(0, "(?s)cell 1: active, serving, 128 shards\n[^\n]*2 votes, zone [bc]", 1, "cell", "add");
 

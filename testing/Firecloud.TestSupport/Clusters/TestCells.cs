@@ -90,15 +90,8 @@ internal static class TestCells
         var node = GetNodes(cell).First(cluster.IsUp);
         if (command.Command == CellCommand.Add)
             await cluster.DeclareClusterIdAsync();
-        var start = DateTime.UtcNow;
-        AdminReply reply;
         // The command is refused if it loses against a concurrent update of the map, or if it arrives before such an update.
-        while ((reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout)) is { Done: false, IsUnknown: false })
-        {
-            Assert.True(DateTime.UtcNow - start < Timeout, reply.Message);
-            await Polling.DelayAsync(DateTime.UtcNow - start);
-        }
-        Assert.True(reply.Done, reply.Message);
+        var reply = await RetryUntilDoneAsync(cluster, node, command);
         await cluster.UntilAsync(node, status => !reply.Committed!.IsNewerThan(status.Epoch, status.Revision));
     }
 
@@ -110,6 +103,27 @@ internal static class TestCells
         cluster.DeclareClusterId(cluster.Node(cluster.RunningNodes.First()).Configuration.Placement.Map.ClusterId);
     }
 
+    /// <summary>Waits until the heartbeats have told every member of cell 0 that all members declare the cluster ID.</summary>
+    public static async Task UntilClusterIdConfirmedAsync(this InProcessCluster cluster)
+    {
+        Member[] members = [.. Enumerable.Range(1, CellSize).Select(port => new Member("127.0.0.1", port))];
+        foreach (var node in GetNodes(0))
+            await RetryUntilDoneAsync(cluster, node, new CellRequest(CellCommand.Add) { Members = members, IsDryRun = true });
+    }
+
     /// <summary>Returns the indexes of the nodes of a cell, starting with its master.</summary>
     public static int[] GetNodes(int cell) => [.. Enumerable.Range(cell * CellSize, CellSize)];
+
+    private static async Task<AdminReply> RetryUntilDoneAsync(InProcessCluster cluster, int node, CellRequest command)
+    {
+        var start = DateTime.UtcNow;
+        AdminReply reply;
+        while ((reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout)) is { Done: false, IsUnknown: false })
+        {
+            Assert.True(DateTime.UtcNow - start < Timeout, reply.Message);
+            await Polling.DelayAsync(DateTime.UtcNow - start);
+        }
+        Assert.True(reply.Done, reply.Message);
+        return reply;
+    }
 }
