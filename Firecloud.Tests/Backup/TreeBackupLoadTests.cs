@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
