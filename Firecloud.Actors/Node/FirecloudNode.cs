@@ -47,6 +47,7 @@ public sealed class FirecloudNode : IExtension, IStore
                 "akka.actor.provider = cluster: not supported in the actor system of a node, because Akka.Cluster would down "
                     + "nodes that still form a quorum. Use the remote provider, and run Akka.Cluster in another actor system."
             );
+        System = system;
         var boot = RandomId.Next();
         var store = hooks?.OpenStore(() => OpenStore(settings, boot)) ?? OpenStore(settings, boot);
         var placement = (store.Configuration?.Configuration ?? settings.Configuration).Placement;
@@ -90,6 +91,9 @@ public sealed class FirecloudNode : IExtension, IStore
 #pragma warning restore RS0030
         new LocalNode(this, () => [Address, .. Configuration.Members]).Register(system);
     }
+
+    /// <summary>Gets the actor system in which the node runs. The node stops when this system terminates.</summary>
+    public ActorSystem System { get; }
 
     /// <summary>Gets the settings of the node.</summary>
     internal NodeSettings Settings => _context.Settings;

@@ -35,10 +35,12 @@ public sealed class StartFailsClosedTests : IDisposable
             firecloud.node = 0
             firecloud.storage.kind = memory
             """;
-        var builder = new AkkaConfigurationBuilder(new ServiceCollection(), "app");
+        using var services = new ServiceCollection()
+            .AddAkka("app", akka => akka.WithFirecloudNode(settings))
+            .BuildServiceProvider();
         Exception[] errors =
         [
-            Assert.Throws<ConfigurationException>(() => builder.WithFirecloudNode(settings)),
+            Assert.Throws<RemoteTransportException>(() => services.GetRequiredService<ActorSystem>().GetFirecloudNode()),
             Assert.Throws<RemoteTransportException>(() => AkkaOverUdp.CreateSystem("app", FirecloudNode.SystemConfig(settings))),
         ];
         var expected = $"UDP address {occupied.Client.LocalEndPoint} is already in use. Stop the process";
@@ -105,8 +107,8 @@ public sealed class StartFailsClosedTests : IDisposable
         try
         {
             Assert.True(error is null, $"{error}");
-            Assert.NotNull(Secrets.Read(system.Settings.Config));
-            Assert.True(FirecloudNode.Find(system)!.Settings is { Access.HasSecret: true, Security.HasUserList: true });
+            Assert.NotNull(Secrets.Read(system.GetFirecloudNode().System.Settings.Config));
+            Assert.True(system.GetFirecloudNode().Settings is { Access.HasSecret: true, Security.HasUserList: true });
         }
         finally
         {

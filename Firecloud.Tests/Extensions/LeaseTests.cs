@@ -22,7 +22,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
 {
     // Shortens the Akka.Cluster intervals, so that the test cluster forms quickly. The failure detector keeps its defaults to
     // avoid false failures on a busy machine.
-    private const string FastConvergence = """
+    internal const string FastConvergence = """
         akka.cluster {
           periodic-tasks-initial-delay = 100 ms
           gossip-interval = 200 ms
@@ -76,6 +76,29 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => GetLease(host, "a").Acquire());
         Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));
         Assert.Contains("127.0.0.1:1", e.Message, StringComparison.Ordinal);
+    }
+
+    [Theory, InlineData("singleton"), InlineData("sharding"), InlineData("resolver")]
+    public async Task Host_does_not_start_if_custom_timeouts_are_passed_only_to_an_Akka_option(string feature)
+    {
+        var lease = new FirecloudLeaseOption { HeartbeatTimeout = TimeSpan.FromSeconds(7) };
+        var props = Props.Create(() => new Entity());
+        var extractor = Akka.Cluster.Sharding.HashCodeMessageExtractor.Create(1, m => m as string);
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => StartAsync("custom", Configure));
+        Assert.Contains("'lease:' to WithFirecloud", error.Message, StringComparison.Ordinal);
+
+        AkkaConfigurationBuilder Configure(AkkaConfigurationBuilder builder)
+        {
+            builder.WithFirecloud(["127.0.0.1:1"]).WithRemoting("127.0.0.1", 0).WithClustering();
+            return feature switch
+            {
+                "singleton" => builder.WithSingleton<Entity>("s", props, new() { LeaseImplementation = lease }),
+                "sharding" => builder.WithShardRegion<Entity>("s", _ => props, extractor, new() { LeaseImplementation = lease }),
+                _ => builder.WithClustering(
+                    new() { SplitBrainResolver = new LeaseMajorityOption { LeaseImplementation = lease } }
+                ),
+            };
+        }
     }
 
     [Fact]
@@ -184,7 +207,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             host.Dispose();
     }
 
-    private static async Task WaitUntilAsync(Func<Task<bool>> condition)
+    internal static async Task WaitUntilAsync(Func<Task<bool>> condition)
     {
         var stopwatch = System.Diagnostics.Stopwatch.StartNew();
         for (; ; await Task.Delay(20))

@@ -2,6 +2,7 @@
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Hosting;
+using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Hosting;
@@ -118,7 +119,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         var node = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         var settings = $"firecloud {{ members = [\"{node}\"], votes = [1], node = 0, storage.kind = memory }}";
         _builder.Services.AddAkka("shop", akka => akka.WithFirecloudNode(settings)).AddFirecloudFromActorSystem();
-        _builder.Services.AddKeyedFirecloud("remote", $"{node},nodeSystemName=shop");
+        _builder.Services.AddKeyedFirecloud("remote", node);
         using var host = _builder.Build();
         // The host constructs its hosted services, and therefore their clients, before it starts the first one.
         var client = host.Services.GetRequiredService<IFirecloudClient>();
@@ -126,6 +127,17 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         Assert.Same(host.Services.GetRequiredService<ActorSystem>().Firecloud(), client);
         await client.PutAsync("k", "v");
         Assert.Equal("v", (await host.Services.GetRequiredKeyedService<IFirecloudClient>("remote").GetAsync("k"))?.Text);
+        await host.StopAsync();
+    }
+
+    [Fact]
+    public async Task Clients_reach_a_node_whose_actor_system_has_a_custom_name()
+    {
+        var node = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
+        var settings = $"firecloud {{ members = [\"{node}\"], votes = [1], node = 0, storage.kind = memory }}";
+        using var system = ActorSystem.Create("shop", FirecloudNode.SystemConfig(settings));
+        FirecloudNode.Start(system);
+        await system.Firecloud().PutAsync("k", "v");
 
         var other = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         other.Services.AddAkka("other", akka =>
@@ -133,13 +145,13 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
                 .AddHocon("akka.remote.firecloud-udp { hostname = 127.0.0.1, port = 0 }", HoconAddMode.Prepend)
                 .WithFirecloud($"{node},nodeSystemName=shop")
         );
-        other.Services.AddFirecloudFromActorSystem();
+        other.Services.AddFirecloudFromActorSystem().AddKeyedFirecloud("remote", $"{node},nodeSystemName=shop");
         using var otherHost = other.Build();
         await otherHost.StartAsync();
         Assert.Equal("v", (await otherHost.Services.GetRequiredService<IFirecloudClient>().GetAsync("k"))?.Text);
+        Assert.Equal("v", (await otherHost.Services.GetRequiredKeyedService<IFirecloudClient>("remote").GetAsync("k"))?.Text);
         await otherHost.StopAsync();
         await ((IAsyncDisposable)otherHost).DisposeAsync(); // This disposes the client after its actor system has terminated.
-        await host.StopAsync();
     }
 
     [Fact]

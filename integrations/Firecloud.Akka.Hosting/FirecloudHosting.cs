@@ -1,12 +1,9 @@
-using System.Net;
-using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
-using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
@@ -28,7 +25,7 @@ public static class FirecloudHosting
     /// <param name="options">
     /// The client options, or null to use the defaults. By default, the client logs to the application's logger factory.
     /// </param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
     /// <exception cref="ArgumentException">The list is null, or an address or a lease timeout is invalid.</exception>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
@@ -63,7 +60,7 @@ public static class FirecloudHosting
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="connectionString">The node addresses and settings, such as "db1:8808,secret=file:PATH".</param>
     /// <param name="options">The client options, which the connection string overrides, or null to use the defaults.</param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
     /// <exception cref="ArgumentException">The connection string or a lease timeout is invalid.</exception>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
@@ -79,27 +76,37 @@ public static class FirecloudHosting
     }
 
     /// <summary>
-    /// Runs a Firecloud node inside the actor system, which then uses UDP for remoting and must not run Akka.Cluster.
-    /// The actor system must have the same name on all nodes. Call <see cref="AddFirecloudFromActorSystem"/> to make the
-    /// node's client available for dependency injection.
+    /// Runs a Firecloud node in this process and makes it the target of the actor system's client. The node has an actor system
+    /// of its own, so the application's remoting, cluster and logging settings are not changed.
     /// </summary>
+    /// <remarks>
+    /// The node stops after the application's actors. If the node stops first, the application shuts down. An invalid setting,
+    /// or a port or data directory that is in use, fails the start of the host.
+    /// </remarks>
     /// <param name="builder">The builder of the actor system.</param>
-    /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference/configuration.md.</param>
-    /// <exception cref="ConfigurationException">A setting is invalid, or the node's port is in use.</exception>
-    public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
+    /// <param name="settings">
+    /// The node's settings as HOCON (see docs/reference/configuration.md). The <c>firecloud</c> section of the application's
+    /// configuration provides the settings that are missing here.
+    /// </param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
+    /// <exception cref="ArgumentException">The settings are null, or a lease timeout is invalid.</exception>
+    /// <exception cref="ConfigurationException">The settings are not valid HOCON.</exception>
+    public static AkkaConfigurationBuilder WithFirecloudNode(
+        this AkkaConfigurationBuilder builder,
+        string settings,
+        FirecloudLeaseOption? lease = null
+    )
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentNullException.ThrowIfNull(settings);
         HoconValidator.Check(nameof(settings), settings);
         var config = ConfigurationFactory.ParseString(settings);
         HoconValidator.CheckSubstitutions(nameof(settings), config);
-        var systemConfig = FirecloudNode.SystemConfig(config);
-        RejectPortInUse(systemConfig.GetConfig(UdpSettings.Section));
+        lease?.Apply(builder);
         return builder
-            .AddHocon(systemConfig, HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
-            .AddSetup(new SystemClient.NodeSetup())
-            .AddStartup((system, _) => FirecloudNode.Start(system));
+            .AddSetup(new EmbeddedNode.NodeSetup(config))
+            .StartActors((system, _) => EmbeddedNode.GetOrStart(system));
     }
 
     /// <summary>
@@ -134,25 +141,15 @@ public static class FirecloudHosting
         return SystemClient.Get(system).Client;
     }
 
-    // Akka.Hosting creates the actor system, and would report the conflict inside several AggregateExceptions.
-    private static void RejectPortInUse(Config transport)
+    /// <summary>Returns the node that <see cref="WithFirecloudNode"/> has added, and starts it if necessary.</summary>
+    /// <param name="system">The application's actor system.</param>
+    /// <exception cref="ConfigurationException">The application has no node, or a setting of the node is invalid.</exception>
+    public static FirecloudNode GetFirecloudNode(this ActorSystem system)
     {
-        var (host, port) = (transport.GetString("hostname"), transport.GetInt("port"));
-        try
-        {
-            using var probe = new UdpClient(new IPEndPoint(HostNames.ResolveAsync(host).GetAwaiter().GetResult()[0], port));
-        }
-        catch (SocketException e) when (e.SocketErrorCode == SocketError.AddressAlreadyInUse)
-        {
-            throw new ConfigurationException(
-                $"UDP address {host}:{port} is already in use. Stop the process that uses it (see ss -lunp), or configure "
-                    + "another port in firecloud.members.",
-                e
+        ArgumentNullException.ThrowIfNull(system);
+        return EmbeddedNode.GetOrStart(system)
+            ?? throw new ConfigurationException(
+                $"The actor system {system.Name} has no embedded Firecloud node. Add one with WithFirecloudNode."
             );
-        }
-        catch (SocketException)
-        {
-            // The transport reports other failures when it starts.
-        }
     }
 }

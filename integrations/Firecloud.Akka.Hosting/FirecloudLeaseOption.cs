@@ -9,30 +9,47 @@ namespace Firecloud.Hosting;
 /// Selects and configures <see cref="FirecloudLease"/> in Akka.Cluster.Hosting options, such as those of the lease-majority split
 /// brain resolver, cluster singletons and cluster sharding.
 /// </summary>
+/// <remarks>
+/// Those options read only <see cref="ConfigPath"/>. To change a timeout, first pass the instance to <c>WithFirecloud</c> or
+/// <c>WithFirecloudNode</c>. The timeouts apply to all Firecloud leases of the actor system.
+/// </remarks>
 public sealed class FirecloudLeaseOption : LeaseOptionBase
 {
+    private static readonly string DefaultHocon = new FirecloudLeaseOption().Hocon;
+
+    private string _appliedHocon = DefaultHocon;
+
     /// <inheritdoc/>
-    public override string ConfigPath => FirecloudLease.ConfigPath;
+    /// <exception cref="InvalidOperationException">A timeout was changed, but was not applied to an actor system.</exception>
+    public override string ConfigPath =>
+        Hocon == _appliedHocon
+            ? FirecloudLease.ConfigPath
+            : throw new InvalidOperationException(
+                $"The timeouts of this FirecloudLeaseOption (HeartbeatTimeout = {HeartbeatTimeout}, HeartbeatInterval = "
+                    + $"{HeartbeatInterval}, OperationTimeout = {OperationTimeout}) would have no effect, because Akka's options "
+                    + "only select a lease. First pass the same instance as 'lease:' to WithFirecloud or WithFirecloudNode."
+            );
 
     /// <inheritdoc/>
     public override Type Class => typeof(FirecloudLease);
 
     /// <summary>
-    /// Gets or sets how long the lease remains valid after its last renewal. The default is 2 minutes, as in Akka.Coordination.
+    /// Gets or sets how long the lease remains valid after its last renewal. A crashed holder blocks its
+    /// successor for this long. The default is 10 seconds.
     /// </summary>
-    public TimeSpan HeartbeatTimeout { get; set; } = TimeSpan.FromMinutes(2);
+    public TimeSpan HeartbeatTimeout { get; set; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>Gets or sets the interval at which the holder renews the lease. The default is 12 seconds.</summary>
-    public TimeSpan HeartbeatInterval { get; set; } = TimeSpan.FromSeconds(12);
+    /// <summary>Gets or sets the interval at which the holder renews the lease. The default is 2 seconds.</summary>
+    public TimeSpan HeartbeatInterval { get; set; } = TimeSpan.FromSeconds(2);
 
     /// <summary>Gets or sets the timeout for acquiring the lease. The default is 5 seconds.</summary>
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
-    internal static Config Default => ConfigurationFactory.ParseString(new FirecloudLeaseOption().Hocon);
+    internal static Config Default => ConfigurationFactory.ParseString(DefaultHocon);
 
     private string Hocon =>
         $$"""
-            {{ConfigPath}} {
+            {{FirecloudLease.ConfigPath}} {
               lease-class = "{{Class.FullName}}, {{Class.Assembly.GetName().Name}}"
               heartbeat-timeout = {{HeartbeatTimeout.TotalMilliseconds:0}} ms
               heartbeat-interval = {{HeartbeatInterval.TotalMilliseconds:0}} ms
@@ -41,8 +58,8 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
             """;
 
     /// <summary>
-    /// Adds the lease's section to the actor system configuration. <c>WithFirecloud</c> calls this method
-    /// automatically.
+    /// Adds the lease's section to the actor system configuration. <c>WithFirecloud</c> and <c>WithFirecloudNode</c> call
+    /// this method automatically.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="setup">An Akka setup object. This parameter is ignored.</param>
@@ -58,6 +75,7 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
         CheckRange(HeartbeatTimeout, 25 * millisecond, TimeSpan.FromDays(1), nameof(HeartbeatTimeout));
         CheckRange(HeartbeatInterval, millisecond, (HeartbeatTimeout / 2) - millisecond, nameof(HeartbeatInterval));
         builder.AddHocon(Hocon, HoconAddMode.Prepend);
+        _appliedHocon = Hocon;
     }
 
     private static void CheckRange(TimeSpan value, TimeSpan minimum, TimeSpan maximum, string name)

@@ -2,7 +2,6 @@ using Akka.Actor;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.DependencyInjection;
-using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Settings;
@@ -12,26 +11,24 @@ namespace Firecloud.Hosting;
 
 /// <summary>
 /// An Akka extension that holds the shared Firecloud client of an actor system. The client connects to the nodes listed in
-/// <c>akka.firecloud.nodes</c>, or uses the node that runs in the actor system if that list is empty.
+/// <c>akka.firecloud.nodes</c>, or uses the embedded node if that list is empty.
 /// </summary>
 public sealed class SystemClient : IExtension
 {
     internal const string Section = "akka.firecloud";
 
     private static readonly Config Defaults = ConfigurationFactory.ParseString(
-        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, fast-path = on }}"
+        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, fast-path = on, max-downed-delay = 60 s }}"
     );
 
     private SystemClient(ActorSystem system)
     {
         SettingTypes.Check(system.Settings.Config, Defaults);
-        var reader = new ConfigReader(system.Settings.Config.WithFallback(Defaults).GetConfig(Section), Section);
+        var reader = CreateReader(system);
         var nodes = reader.ReadStrings("nodes");
         var setup = system.Settings.Setup;
-        // Dependency injection can request the client before Akka.Hosting has run the startup task that starts the node.
-        if (nodes.Count == 0 && setup.Get<NodeSetup>().HasValue)
-            FirecloudNode.Start(system);
-        if (nodes.Count == 0 && LocalNode.Find(system) is null)
+        var clientSystem = (nodes.Count == 0 ? EmbeddedNode.GetOrStart(system)?.System : null) ?? system;
+        if (nodes.Count == 0 && LocalNode.Find(clientSystem) is null)
         {
             throw new ConfigurationException(
                 $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."
@@ -47,7 +44,7 @@ public sealed class SystemClient : IExtension
             AllowInsecure = reader.ReadBoolean("allow-insecure"),
             FastPath = reader.ReadBoolean("fast-path"),
         };
-        Client = FirecloudClient.For(system, options, [.. nodes]);
+        Client = FirecloudClient.For(clientSystem, options, [.. nodes]);
     }
 
     /// <summary>Gets the client, which is closed when the actor system terminates.</summary>
@@ -55,14 +52,18 @@ public sealed class SystemClient : IExtension
 
     internal static SystemClient Get(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
 
+    /// <summary>Returns the longest time for which an embedded node outlives an application that was downed.</summary>
+    internal static TimeSpan ReadMaxDownedDelay(ActorSystem system) =>
+        TimeSpan.FromMilliseconds(CreateReader(system).ReadMilliseconds("max-downed-delay", 0, 86_400_000));
+
+    private static ConfigReader CreateReader(ActorSystem system) =>
+        new(system.Settings.Config.WithFallback(Defaults).GetConfig(Section), Section);
+
     /// <summary>Carries the client options, most of which have no HOCON setting, to the actor system.</summary>
     internal sealed class OptionsSetup(FirecloudClientOptions options) : Setup
     {
         public FirecloudClientOptions Options => options;
     }
-
-    /// <summary>Marks an actor system that is configured to run a node.</summary>
-    internal sealed class NodeSetup : Setup;
 
     private sealed class Provider : ExtensionIdProvider<SystemClient>
     {
