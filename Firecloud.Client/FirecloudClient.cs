@@ -13,6 +13,7 @@ using Firecloud.Client.Watches;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 
@@ -214,6 +215,16 @@ public sealed class FirecloudClient : IFirecloudClient
         new(Operations.WithTimeout(FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout))), _options, isView: true);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
+
+    /// <inheritdoc/>
+    public async Task<FirecloudLimits> GetLimitsAsync(CancellationToken cancellationToken = default)
+    {
+        Operations.ThrowIfClosed();
+        if (Operations.Connection.Store.Limits is null)
+            await Operations.Connection.WaitUntilConnectedAsync(OperationTimeout, cancellationToken).ConfigureAwait(false);
+        var limits = Operations.Transactions.Limits;
+        return new FirecloudLimits(limits.MaxKeyBytes, limits.MaxValueBytes, Transaction.MaxKeys, limits.MaxCommitBytes);
+    }
 
     /// <inheritdoc/>
     public Task<Entry?> GetAsync(StoreKey key, CancellationToken cancellationToken = default) =>

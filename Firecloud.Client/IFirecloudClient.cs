@@ -28,6 +28,11 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     [Pure]
     IFirecloudClient WithTimeout(TimeSpan timeout);
 
+    /// <summary>Returns the size limits of the cluster. The call waits only if no node has responded yet.</summary>
+    /// <param name="cancellationToken">A token that cancels the wait.</param>
+    /// <exception cref="FirecloudRefusedException">No node responded in time.</exception>
+    Task<FirecloudLimits> GetLimitsAsync(CancellationToken cancellationToken = default);
+
     /// <summary>Reads a key.</summary>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>

@@ -28,6 +28,8 @@ public sealed partial class LayeringTests
         ["Firecloud.Host/Program.cs"] = "",
         // By convention, extension methods of IServiceCollection are in the namespace of that interface.
         ["Firecloud.Extensions/FirecloudServices.cs"] = "Microsoft.Extensions.DependencyInjection",
+        // Applications need only one using directive for the extension methods of Akka.Hosting.
+        ["Firecloud.Akka.Persistence/FirecloudPersistenceHosting.cs"] = "Firecloud.Hosting",
     };
 
     public static TheoryData<string> Projects => new(ProductProject.All.Select(project => project.Name));

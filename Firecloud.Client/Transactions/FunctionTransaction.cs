@@ -2,7 +2,8 @@
 // keys. If their versions are unchanged, it commits the buffered writes. Otherwise, the function runs again against the
 // transaction's values while the locks are held, so that a client cannot starve on keys that others keep changing.
 //
-// If that run uses another key, the locks are released at once, and the run continues like the first one.
+// If that run reads another key, the locks are released at once, and the run continues like the first one. A key that it only
+// writes, such as one that is named after a counter, is added to the transaction, which keeps its locks.
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -55,7 +56,10 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
                 await Task.WhenAny(task, run._usedOtherKey.Task).ConfigureAwait(false);
             }
             if (!task.IsCompleted || !run.UsesOnly(transaction.Keys))
-                transaction.Abort(NeedsOtherKeys);
+            {
+                if (!task.IsCompletedSuccessfully || !run.TryAcquireWrittenKeys(transaction, store.Transactions))
+                    transaction.Abort(NeedsOtherKeys);
+            }
             else if (task.IsCompletedSuccessfully)
                 run.Apply(transaction, store.Transactions.Limits.MaxValueBytes);
         }
@@ -136,6 +140,20 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
 
     private bool UsesOnly(IReadOnlyList<TransactionKey> keys) =>
         keys.Count(key => _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0)) == _keys.Count;
+
+    private bool TryAcquireWrittenKeys(Transaction transaction, TransactionRunner runner)
+    {
+        Key[] added = [.. _keys.Keys.Except(transaction.Keys.Select(key => key.Key))];
+        if (
+            added.Length == 0
+            || transaction.Keys.Count + added.Length > Transaction.MaxKeys
+            || added.Any(key => _keys[key].Read is not null || runner.Validate(key, mayWrite: true) is not null)
+        )
+            return false;
+        foreach (var key in added)
+            transaction.Acquire(new TransactionKey(key, true));
+        return true;
+    }
 
     private void Apply(Transaction transaction, int maxValueBytes)
     {

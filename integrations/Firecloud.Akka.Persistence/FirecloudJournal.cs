@@ -1,0 +1,214 @@
+using System.Collections.Concurrent;
+using System.Collections.Immutable;
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.Persistence;
+using Akka.Persistence.Journal;
+using Firecloud.Client;
+using Firecloud.Hosting;
+
+namespace Firecloud.Persistence;
+
+/// <summary>The journal plugin. See docs/internals/akka-persistence.md.</summary>
+internal sealed class FirecloudJournal : AsyncWriteJournal
+{
+    internal const int ReplayWindowBytes = 4 << 20;
+
+    // Akka does not pass the recovering actor to ReplayMessagesAsync.
+    private static readonly AsyncLocal<IActorRef?> ReplayTarget = new();
+
+    private readonly ExtendedActorSystem _system = (ExtendedActorSystem)Context.System;
+    private readonly FirecloudClient _client = Context.System.Firecloud();
+    private readonly PersistenceSettings _settings;
+    private readonly JournalStore _store;
+    private readonly JournalWriter _writer;
+
+    // The last operation of each entity that has operations in flight.
+    private readonly Dictionary<string, Task> _lastOperations = [];
+
+    // A rejected event uses up a sequence number. For an incarnation whose latest events are not stored, this is the sequence
+    // number that precedes them, on which its next write must depend.
+    private readonly ConcurrentDictionary<(string PersistenceId, string WriterGuid), long> _gaps = [];
+
+    // The entities that have recovered from a snapshot that was taken in such a gap, and have not written since.
+    private readonly ConcurrentDictionary<string, (long Snapshot, long Highest)> _snapshotGaps = [];
+
+    public FirecloudJournal(Config config)
+    {
+        _settings = new PersistenceSettings(config);
+        _store = new JournalStore(_client, _settings);
+        _writer = new JournalWriter(_client, _settings);
+    }
+
+    public override Task<long> ReadHighestSequenceNrAsync(
+        string persistenceId,
+        long fromSequenceNr,
+        CancellationToken cancellationToken
+    ) => RunInOrderAsync(persistenceId, async () =>
+        {
+            var highest = (await _store.ReadHeadAsync(persistenceId, cancellationToken)).Highest;
+            if (fromSequenceNr > highest)
+                _snapshotGaps[persistenceId] = (fromSequenceNr, highest);
+            return highest;
+        });
+
+    public override async Task ReplayMessagesAsync(
+        IActorContext context,
+        string persistenceId,
+        long fromSequenceNr,
+        long toSequenceNr,
+        long max,
+        Action<IPersistentRepresentation> recoveryCallback
+    )
+    {
+        var target = ReplayTarget.Value as ActorRefWithCell;
+        var head = await _store.ReadHeadAsync(persistenceId, CancellationToken.None);
+        var (next, last) = (Math.Max(fromSequenceNr, head.DeletedTo + 1), Math.Min(toSequenceNr, head.Highest));
+        var (windowEvents, windowBytes) = (0, 0);
+        await foreach (var (key, entry) in _store.ReadEventsAsync(persistenceId, next, last, max))
+        {
+            var sequenceNr = PersistenceKeys.GetNumber(key);
+            if (sequenceNr > next)
+                await RequireNotDeletedAsync(persistenceId, next);
+            recoveryCallback(EventRecord.Deserialize(_system, persistenceId, sequenceNr, entry).Message);
+            (next, max) = (sequenceNr + 1, max - 1);
+            (windowEvents, windowBytes) = (windowEvents + 1, windowBytes + entry.Value.Length);
+            if (windowBytes < ReplayWindowBytes)
+                continue;
+            // Akka's replay has no backpressure, so the mailbox of a slow actor would hold the whole history.
+            while (target?.Underlying is { IsTerminated: false } cell && cell.NumberOfMessages > windowEvents)
+                await Task.Delay(5);
+            (windowEvents, windowBytes) = (0, 0);
+        }
+        if (next <= last && max > 0)
+            await RequireNotDeletedAsync(persistenceId, next);
+    }
+
+    // The default check reports the state of the circuit breaker, which is disabled.
+    public override Task<PersistenceHealthCheckResult> CheckHealthAsync(CancellationToken cancellationToken = default) =>
+        PersistenceHealth.CheckAsync(_client, _settings.Keys, cancellationToken);
+
+    protected override bool AroundReceive(Receive receive, object message)
+    {
+        // If an event adapter throws, Akka rejects the events without calling WriteMessagesAsync.
+        if (message is WriteMessages request && request.Messages.OfType<AtomicWrite>().FirstOrDefault() is { } first)
+            _gaps.TryAdd(GetIncarnation(first), first.LowestSequenceNr - 1);
+        ReplayTarget.Value = (message as ReplayMessages)?.PersistentActor;
+        var isHandled = base.AroundReceive(receive, message);
+        ReplayTarget.Value = null;
+        return isHandled;
+    }
+
+    protected override async Task<IImmutableList<Exception?>?> WriteMessagesAsync(
+        IEnumerable<AtomicWrite> messages,
+        CancellationToken cancellationToken
+    )
+    {
+        AtomicWrite[] writes = [.. messages];
+        var rejections = new Exception?[writes.Length];
+        var areStored = await Task.WhenAll(
+            writes
+                .Index()
+                .GroupBy(write => GetIncarnation(write.Item))
+                .Select(own => RunInOrderAsync(own.Key.PersistenceId, () => WriteAsync(own, rejections, cancellationToken)))
+        );
+        return areStored.Contains(false) ? [.. rejections] : null;
+    }
+
+    protected override async Task DeleteMessagesToAsync(
+        string persistenceId,
+        long toSequenceNr,
+        CancellationToken cancellationToken
+    )
+    {
+        var deletedTo = await RunInOrderAsync(persistenceId, () =>
+            _store.MarkDeletedAsync(persistenceId, toSequenceNr, cancellationToken)
+        );
+        await _store.RemoveAsync(persistenceId, deletedTo, cancellationToken);
+    }
+
+    private static IImmutableList<IPersistentRepresentation> GetMessages(AtomicWrite write) =>
+        (IImmutableList<IPersistentRepresentation>)write.Payload;
+
+    private static (string PersistenceId, string WriterGuid) GetIncarnation(AtomicWrite write) =>
+        (write.PersistenceId, GetMessages(write)[0].WriterGuid);
+
+    // Stores the writes of one incarnation, and returns false if any is rejected.
+    private async Task<bool> WriteAsync(
+        IGrouping<(string PersistenceId, string WriterGuid), (int Index, AtomicWrite Write)> writes,
+        Exception?[] rejections,
+        CancellationToken stop
+    )
+    {
+        var (id, expected) = (writes.Key.PersistenceId, writes.First().Write.LowestSequenceNr - 1);
+        if (_gaps.TryRemove(writes.Key, out var beforeGap))
+            expected = Math.Min(expected, beforeGap);
+        if (_snapshotGaps.TryRemove(id, out var recovered) && recovered.Snapshot == expected)
+            expected = recovered.Highest;
+        var limits = await _settings.RetryAsync(() => _client.GetLimitsAsync(stop), stop);
+        var (append, areStored) = (new Append(id, expected, [], default), true);
+        foreach (var (index, write) in writes)
+        {
+            List<EventRecord> events;
+            WriteSize size;
+            try
+            {
+                events = [.. GetMessages(write).Select(message => EventRecord.Serialize(_system, message))];
+                size = WriteSize.Measure(id, events, _settings.Keys, limits);
+            }
+            catch (Exception e)
+            {
+                (rejections[index], areStored) = (e, false);
+                continue;
+            }
+            if (append.Events.Count > 0 && !(append.Size + size).FitsGroup(limits))
+            {
+                await _writer.AppendAsync(append, limits, stop);
+                append = new Append(id, expected, [], default);
+            }
+            append.Events.AddRange(events);
+            (append, expected) = (append with { Size = append.Size + size }, write.HighestSequenceNr);
+        }
+        if (append.Events.Count > 0)
+            await _writer.AppendAsync(append, limits, stop);
+        if (rejections[writes.Last().Index] is not null)
+            _gaps[writes.Key] = expected;
+        return areStored;
+    }
+
+    // A missing event was either rejected, which is harmless, or deleted since the replay began.
+    private async Task RequireNotDeletedAsync(string persistenceId, long sequenceNr)
+    {
+        if ((await _store.ReadHeadAsync(persistenceId, CancellationToken.None)).DeletedTo >= sequenceNr)
+            throw new JournalConflictException(
+                $"Event {sequenceNr} of '{persistenceId}' was deleted during the recovery. Restart the actor, so that it "
+                    + "recovers from the latest snapshot."
+            );
+    }
+
+    // A restarted actor can begin its recovery while the writes of its predecessor are still in flight.
+    private async Task<T> RunInOrderAsync<T>(string persistenceId, Func<Task<T>> operation)
+    {
+        var completion = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task previous;
+        lock (_lastOperations)
+        {
+            previous = _lastOperations.GetValueOrDefault(persistenceId, Task.CompletedTask);
+            _lastOperations[persistenceId] = completion.Task;
+        }
+        try
+        {
+            await previous;
+            return await operation();
+        }
+        finally
+        {
+            lock (_lastOperations)
+            {
+                if (_lastOperations[persistenceId] == completion.Task)
+                    _lastOperations.Remove(persistenceId);
+            }
+            completion.SetResult();
+        }
+    }
+}

@@ -1,0 +1,118 @@
+using System.Globalization;
+using System.Runtime.CompilerServices;
+using Firecloud.Client;
+
+namespace Firecloud.Persistence;
+
+/// <summary>Reads and deletes the records of a journal. Each request is retried after transient failures.</summary>
+internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings settings)
+{
+    private const int PageSize = 4096;
+    private const int BatchSize = 128;
+
+    private readonly PersistenceKeys _keys = settings.Keys;
+
+    public static long DecodeCounter(Entry? entry) =>
+        entry is null ? 0 : long.Parse(entry.Value.Span, CultureInfo.InvariantCulture);
+
+    public async Task<Head> ReadHeadAsync(string persistenceId, CancellationToken stop) =>
+        Head.Decode(await settings.RetryAsync(() => client.GetAsync(_keys.Head(persistenceId), stop), stop));
+
+    public async Task<long> ReadTagCounterAsync(string tag, CancellationToken stop) =>
+        DecodeCounter(await settings.RetryAsync(() => client.GetAsync(_keys.TagCounter(tag), stop), stop));
+
+    public IAsyncEnumerable<string> ReadPersistenceIdsAsync() =>
+        ScanAsync(KeyRange.Prefix(_keys.Heads), long.MaxValue).Select(pair => Head.Decode(pair.Value).PersistenceId);
+
+    /// <summary>
+    /// Reads the events within two inclusive bounds. A range is not a snapshot, so the upper bound must not exceed a head that
+    /// was read before.
+    /// </summary>
+    public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ReadEventsAsync(string id, long first, long last, long max) =>
+        first > last || max <= 0
+            ? AsyncEnumerable.Empty<KeyValuePair<StoreKey, Entry>>()
+            : ScanAsync(PersistenceKeys.Between(_keys.Events(id), first, last), max);
+
+    /// <summary>Reads the events of a tag that follow an offset, up to a value of the counter that was read before.</summary>
+    public async IAsyncEnumerable<(EventPointer Pointer, Entry Entry)> ReadTaggedAsync(
+        string tag,
+        long after,
+        long counter,
+        [EnumeratorCancellation] CancellationToken stop
+    )
+    {
+        if (after >= counter)
+            yield break;
+        var batches = ScanAsync(PersistenceKeys.Between(_keys.TagIndex(tag), after + 1, counter), long.MaxValue, stop)
+            .SelectMany(pair => EventPointer.Decode(pair.Value))
+            .Where(pointer => pointer.Offset > after)
+            .Chunk(BatchSize);
+        await foreach (var pointers in batches)
+        {
+            var keys = pointers.Select(pointer => PersistenceKeys.At(_keys.Events(pointer.PersistenceId), pointer.SequenceNr));
+            foreach (var (pointer, entry) in pointers.Zip(await settings.RetryAsync(() => client.GetManyAsync(keys, stop), stop)))
+            {
+                if (entry is not null)
+                    yield return (pointer, entry);
+            }
+        }
+    }
+
+    /// <summary>Excludes events from replays, and returns the highest sequence number that is excluded.</summary>
+    public Task<long> MarkDeletedAsync(string persistenceId, long toSequenceNr, CancellationToken stop)
+    {
+        // Unlike a single write, a transaction is part of every backup that lacks one of the events that are removed after it.
+        return settings.RetryAsync(() => client.TransactAsync(MarkAsync, stop), stop);
+
+        async Task<long> MarkAsync(ITransaction transaction)
+        {
+            var head = Head.Decode(await transaction.GetAsync(_keys.Head(persistenceId)));
+            var deletedTo = Math.Clamp(toSequenceNr, head.DeletedTo, head.Highest);
+            if (deletedTo > head.DeletedTo)
+                transaction.Put(_keys.Head(persistenceId), (head with { DeletedTo = deletedTo }).Encode());
+            return deletedTo;
+        }
+    }
+
+    /// <summary>Removes marked events and their pointers, including those that an interrupted deletion has left.</summary>
+    public async Task RemoveAsync(string persistenceId, long deletedTo, CancellationToken stop)
+    {
+        var batches = ReadEventsAsync(persistenceId, 1, deletedTo, long.MaxValue)
+            .Select(pair => (pair.Key, IndexKeys: EventRecord.GetIndexKeys(pair.Value, _keys)))
+            .Chunk(BatchSize);
+        await foreach (var events in batches.WithCancellation(stop))
+        {
+            // The pointers are removed first, because only the events show where they are.
+            foreach (var keys in events.SelectMany(each => each.IndexKeys).Distinct().Chunk(BatchSize))
+                await Task.WhenAll(keys.Select(key => settings.RetryAsync(() => client.UpdateAsync(key, Prune, stop), stop)));
+            await settings.RetryAsync(() => client.DeleteManyAsync(events.Select(each => each.Key), stop), stop);
+        }
+
+        EntryChange Prune(Entry? entry)
+        {
+            var pointers = entry is null ? [] : EventPointer.Decode(entry);
+            if (pointers.RemoveAll(pointer => pointer.PersistenceId == persistenceId && pointer.SequenceNr <= deletedTo) == 0)
+                return EntryChange.None;
+            return pointers.Count == 0 ? EntryChange.Delete : EntryChange.Set(EventPointer.Encode(pointers));
+        }
+    }
+
+    private async IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ScanAsync(
+        KeyRange range,
+        long max,
+        [EnumeratorCancellation] CancellationToken stop = default
+    )
+    {
+        for (var next = ReadPageAsync(range); next is not null; )
+        {
+            var page = await next;
+            max -= page.Entries.Count;
+            next = page.Cursor is not null && max > 0 ? ReadPageAsync(range with { After = page.Cursor }) : null;
+            foreach (var pair in page.Entries)
+                yield return pair;
+        }
+
+        Task<EntryPage> ReadPageAsync(KeyRange remaining) =>
+            settings.RetryAsync(() => client.GetPageAsync(remaining, (int)Math.Min(max, PageSize), stop), stop);
+    }
+}

@@ -1,0 +1,185 @@
+using System.Diagnostics;
+using Firecloud.Client;
+
+namespace Firecloud.Persistence;
+
+/// <summary>Commits the appends of different entities in shared transactions. This class is thread-safe.</summary>
+internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings settings)
+{
+    private static readonly TimeSpan ProbePeriod = TimeSpan.FromMinutes(1);
+
+    private readonly PersistenceKeys _keys = settings.Keys;
+    private readonly Queue<Pending> _queue = [];
+    private bool _isCommitting;
+    private long _failedAt;
+
+    /// <summary>Stores events. An entity may have only one append in flight.</summary>
+    /// <exception cref="JournalConflictException">The entity's highest sequence number is not the expected one.</exception>
+    /// <exception cref="FirecloudException">The append was refused, or its outcome could not be resolved.</exception>
+    public async Task AppendAsync(Append append, FirecloudLimits limits, CancellationToken cancellationToken)
+    {
+        var mayBeStored = false;
+        Head? conflict;
+        try
+        {
+            conflict = await settings.RetryAsync(AttemptAsync, cancellationToken);
+        }
+        catch (FirecloudRefusedException e) when (mayBeStored)
+        {
+            throw CreateUnknown(e.Message, e);
+        }
+        if (conflict is null)
+            return;
+        if (mayBeStored && conflict.DeletedTo >= append.Highest)
+            throw CreateUnknown("Another incarnation has deleted these sequence numbers.", null);
+        throw new JournalConflictException(
+            $"The events of '{append.PersistenceId}' were not written, because its highest sequence number is {conflict.Highest} "
+                + $"instead of {append.Expected}. Another incarnation has written events, or a backup was restored. Restart the "
+                + "actor, so that it recovers the stored history."
+        );
+
+        // Returns null if the events are stored. The condition makes it safe to repeat an attempt whose outcome is unknown.
+        async Task<Head?> AttemptAsync()
+        {
+            try
+            {
+                // After a failure, an append must reach its keys before it joins a group. An unavailable cell would otherwise
+                // keep failing the entities of the other cells.
+                if (Volatile.Read(ref _failedAt) is not 0 and var failedAt && Stopwatch.GetElapsedTime(failedAt) < ProbePeriod)
+                {
+                    var keys = append.Tags.Select(_keys.TagCounter).Append(_keys.Head(append.PersistenceId));
+                    await client.GetManyAsync(keys, cancellationToken);
+                }
+                var head = await EnqueueAsync(append, limits);
+                if (head.Highest == append.Expected)
+                    return null;
+                if (!mayBeStored)
+                    return head;
+                // The body contains the ID of the incarnation, so it shows whose write has advanced the head.
+                var lastKey = PersistenceKeys.At(_keys.Events(append.PersistenceId), append.Highest);
+                if (await client.GetAsync(lastKey, cancellationToken) is { } last)
+                    return last.Value.Span.StartsWith(append.Events[^1].Body) ? null : head;
+                return Head.Decode(await client.GetAsync(_keys.Head(append.PersistenceId), cancellationToken));
+            }
+            catch (FirecloudException e)
+            {
+                mayBeStored |= e.IsOutcomeUnknown;
+                Volatile.Write(ref _failedAt, Stopwatch.GetTimestamp());
+                throw;
+            }
+        }
+
+        FirecloudOutcomeUnknownException CreateUnknown(string reason, Exception? cause) =>
+            new(
+                $"The events of '{append.PersistenceId}' up to {append.Highest} may have been written. Restart the actor, so that "
+                    + $"it recovers the stored history. The attempt to resolve the outcome failed: {reason}",
+                cause
+            );
+    }
+
+    private Task<Head> EnqueueAsync(Append append, FirecloudLimits limits)
+    {
+        var pending = new Pending(append);
+        lock (_queue)
+        {
+            _queue.Enqueue(pending);
+            if (_isCommitting)
+                return pending.Task;
+            _isCommitting = true;
+        }
+        _ = DrainAsync(limits);
+        return pending.Task;
+    }
+
+    private async Task DrainAsync(FirecloudLimits limits)
+    {
+        while (TakeGroup(limits) is { Count: > 0 } group)
+            await CommitAsync(group);
+    }
+
+    private List<Pending> TakeGroup(FirecloudLimits limits)
+    {
+        List<Pending> group = [];
+        lock (_queue)
+        {
+            var size = default(WriteSize);
+            while (_queue.TryPeek(out var next) && ((size += next.Append.Size).FitsGroup(limits) || group.Count == 0))
+                group.Add(_queue.Dequeue());
+            _isCommitting = group.Count > 0;
+        }
+        return group;
+    }
+
+    private async Task CommitAsync(List<Pending> group)
+    {
+        try
+        {
+            var appends = group.ConvertAll(pending => pending.Append);
+            var heads = await client.TransactAsync(transaction => WriteAsync(transaction, appends));
+            for (var i = 0; i < heads.Length; i++)
+                group[i].SetResult(heads[i]);
+        }
+        catch (Exception e) when (PersistenceSettings.IsTransient(e))
+        {
+            // The waiting appends start over too, because each further group could take a whole operation timeout to fail.
+            var refusal =
+                e as FirecloudRefusedException
+                ?? new(RefusalReason.Unavailable, "Firecloud did not respond to an earlier write. Nothing was written.", e);
+            lock (_queue)
+            {
+                while (_queue.TryDequeue(out var waiting))
+                    waiting.SetException(refusal);
+            }
+            group.ForEach(pending => pending.SetException(e));
+        }
+        catch (Exception) when (group.Count > 1)
+        {
+            // Nothing was written. The cause, such as a corrupt head or a full cell, may concern only one entity.
+            await CommitAsync(group[..(group.Count / 2)]);
+            await CommitAsync(group[(group.Count / 2)..]);
+        }
+        catch (Exception e)
+        {
+            group[0].SetException(e);
+        }
+    }
+
+    // Writes the appends whose condition holds, and returns the previous head of each entity.
+    private async Task<Head[]> WriteAsync(ITransaction transaction, List<Append> appends)
+    {
+        string[] tags = [.. appends.SelectMany(append => append.Tags).Distinct()];
+        var keys = appends.Select(append => _keys.Head(append.PersistenceId)).Concat(tags.Select(_keys.TagCounter));
+        var entries = await Task.WhenAll(keys.Select(key => transaction.GetAsync(key)));
+        var heads = Array.ConvertAll(entries[..appends.Count], Head.Decode);
+        var offsets = tags.Zip(entries[appends.Count..].Select(JournalStore.DecodeCounter)).ToDictionary();
+        var accepted = appends.Zip(heads).Where(pair => pair.Second.Highest == pair.First.Expected).ToList();
+
+        var index = tags.ToDictionary(tag => tag, _ => new List<EventPointer>());
+        foreach (var (append, _) in accepted)
+        {
+            foreach (var each in append.Events)
+            {
+                foreach (var tag in each.Tags)
+                    index[tag].Add(new(++offsets[tag], append.PersistenceId, each.SequenceNr));
+            }
+        }
+        foreach (var (tag, pointers) in index.Where(pair => pair.Value.Count > 0))
+        {
+            transaction.Put(_keys.TagCounter(tag), $"{offsets[tag]}");
+            transaction.Put(PersistenceKeys.At(_keys.TagIndex(tag), offsets[tag]), EventPointer.Encode(pointers));
+        }
+        foreach (var (append, head) in accepted)
+        {
+            var (id, prefix) = (append.PersistenceId, _keys.Events(append.PersistenceId));
+            transaction.Put(_keys.Head(id), new Head(id, append.Highest, head.DeletedTo).Encode());
+            foreach (var each in append.Events)
+                transaction.Put(PersistenceKeys.At(prefix, each.SequenceNr), each.Encode(offsets));
+        }
+        return heads;
+    }
+
+    private sealed class Pending(Append append) : TaskCompletionSource<Head>(TaskCreationOptions.RunContinuationsAsynchronously)
+    {
+        public Append Append => append;
+    }
+}
