@@ -22,9 +22,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private readonly PersistenceSettings _settings;
     private readonly JournalStore _store;
     private readonly JournalWriter _writer;
-
-    // The last operation of each entity that has operations in flight.
-    private readonly Dictionary<string, Task> _lastOperations = [];
+    private readonly EntityQueues _queues = new();
 
     // A rejected event uses up a sequence number. For an incarnation whose latest events are not stored, this is the sequence
     // number that precedes them, on which its next write must depend.
@@ -44,7 +42,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         string persistenceId,
         long fromSequenceNr,
         CancellationToken cancellationToken
-    ) => RunInOrderAsync(persistenceId, async () =>
+    ) => _queues.RunInOrderAsync(persistenceId, async () =>
         {
             var highest = (await _store.ReadHeadAsync(persistenceId, cancellationToken)).Highest;
             if (fromSequenceNr > highest)
@@ -110,7 +108,9 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             writes
                 .Index()
                 .GroupBy(write => GetIncarnation(write.Item))
-                .Select(own => RunInOrderAsync(own.Key.PersistenceId, () => WriteAsync(own, rejections, cancellationToken)))
+                .Select(own =>
+                    _queues.RunInOrderAsync(own.Key.PersistenceId, () => WriteAsync(own, rejections, cancellationToken))
+                )
         );
         return areStored.Contains(false) ? [.. rejections] : null;
     }
@@ -121,7 +121,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         CancellationToken cancellationToken
     )
     {
-        var deletedTo = await RunInOrderAsync(persistenceId, () =>
+        var deletedTo = await _queues.RunInOrderAsync(persistenceId, () =>
             _store.MarkDeletedAsync(persistenceId, toSequenceNr, cancellationToken)
         );
         await _store.RemoveAsync(persistenceId, deletedTo, cancellationToken);
@@ -184,31 +184,5 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
                 $"Event {sequenceNr} of '{persistenceId}' was deleted during the recovery. Restart the actor, so that it "
                     + "recovers from the latest snapshot."
             );
-    }
-
-    // A restarted actor can begin its recovery while the writes of its predecessor are still in flight.
-    private async Task<T> RunInOrderAsync<T>(string persistenceId, Func<Task<T>> operation)
-    {
-        var completion = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        Task previous;
-        lock (_lastOperations)
-        {
-            previous = _lastOperations.GetValueOrDefault(persistenceId, Task.CompletedTask);
-            _lastOperations[persistenceId] = completion.Task;
-        }
-        try
-        {
-            await previous;
-            return await operation();
-        }
-        finally
-        {
-            lock (_lastOperations)
-            {
-                if (_lastOperations[persistenceId] == completion.Task)
-                    _lastOperations.Remove(persistenceId);
-            }
-            completion.SetResult();
-        }
     }
 }

@@ -129,7 +129,7 @@ public sealed class FirecloudReadJournal
             await foreach (var (key, entry) in store.ReadEventsAsync(id, first, last, long.MaxValue).WithCancellation(stop))
             {
                 var sequenceNr = PersistenceKeys.GetNumber(key);
-                foreach (var envelope in ToEnvelopes(new(sequenceNr, id, sequenceNr), entry))
+                foreach (var envelope in ToEnvelopes(new(sequenceNr, id, sequenceNr), entry, isResumable: false))
                     yield return envelope;
             }
             next = Math.Max(next, last + 1);
@@ -158,7 +158,7 @@ public sealed class FirecloudReadJournal
                 );
             await foreach (var (pointer, entry) in store.ReadTaggedAsync(tag, after, counter, stop))
             {
-                foreach (var envelope in ToEnvelopes(pointer, entry))
+                foreach (var envelope in ToEnvelopes(pointer, entry, isResumable: true))
                     yield return envelope;
             }
             after = counter;
@@ -168,14 +168,17 @@ public sealed class FirecloudReadJournal
         }
     }
 
-    private IEnumerable<EventEnvelope> ToEnvelopes(EventPointer pointer, Entry entry)
+    private IEnumerable<EventEnvelope> ToEnvelopes(EventPointer pointer, Entry entry, bool isResumable)
     {
         var (offset, id, sequenceNr) = pointer;
         var (message, tags) = EventRecord.Deserialize(_system, id, sequenceNr, entry);
-        return _adapters
-            .Get(message.Payload.GetType())
-            .FromJournal(message.Payload, message.Manifest)
-            .Events.Select(each => new EventEnvelope(Offset.Sequence(offset), id, sequenceNr, each, message.Timestamp, tags));
+        object[] parts = [.. _adapters.Get(message.Payload.GetType()).FromJournal(message.Payload, message.Manifest).Events];
+        foreach (var (i, part) in parts.Index())
+        {
+            // If an adapter splits an event, a query that resumes after one part must not skip the others.
+            var completed = isResumable && i < parts.Length - 1 ? offset - 1 : offset;
+            yield return new EventEnvelope(Offset.Sequence(completed), id, sequenceNr, part, message.Timestamp, tags);
+        }
     }
 }
 

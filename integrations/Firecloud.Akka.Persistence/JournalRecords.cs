@@ -123,7 +123,7 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
     }
 }
 
-/// <summary>The parts of the format that the journal's records share.</summary>
+/// <summary>The parts of the format that the journal's records and snapshots share.</summary>
 internal static class RecordFormat
 {
     /// <summary>An upper bound for the size of a head or a pointer without its escaped persistence ID, in bytes.</summary>
@@ -148,7 +148,7 @@ internal static class RecordFormat
         return version == Version
             ? new BinaryReader(stream)
             : throw new InvalidDataException(
-                $"A journal record has format {version}, but only format {Version} is supported. Upgrade "
+                $"A stored record has format {version}, but only format {Version} is supported. Upgrade "
                     + "Firecloud.Akka.Persistence, or check that no other program writes keys with the journal's key-prefix."
             );
     }

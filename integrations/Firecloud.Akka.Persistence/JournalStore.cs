@@ -67,6 +67,8 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         async Task<long> MarkAsync(ITransaction transaction)
         {
             var head = Head.Decode(await transaction.GetAsync(_keys.Head(persistenceId)));
+            // Reading the guard makes a backup that contains the deletion also contain the snapshot that replaces the events.
+            await transaction.GetAsync(_keys.SnapshotGuard(persistenceId));
             var deletedTo = Math.Clamp(toSequenceNr, head.DeletedTo, head.Highest);
             if (deletedTo > head.DeletedTo)
                 transaction.Put(_keys.Head(persistenceId), (head with { DeletedTo = deletedTo }).Encode());

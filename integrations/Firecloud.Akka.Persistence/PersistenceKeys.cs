@@ -49,9 +49,7 @@ internal sealed class PersistenceKeys(string prefix)
 
     public string TagIndex(string tag) => $"{prefix}index/{GetName(tag)}/";
 
-    public string Snapshots(string persistenceId) => $"{prefix}snapshot/{GetName(persistenceId)}/";
-
-    public string SnapshotChunks(string persistenceId) => $"{prefix}chunk/{GetName(persistenceId)}/";
+    public string SnapshotGuard(string persistenceId) => $"{prefix}snapshot/{GetName(persistenceId)}/";
 
     // The braces ensure that no name is a prefix of another. They also form a hash tag, which keeps an entity in one cell.
     private static string GetName(string text)

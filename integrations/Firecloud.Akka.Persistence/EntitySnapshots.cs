@@ -1,0 +1,226 @@
+using System.Buffers.Binary;
+using System.Globalization;
+using Akka.Persistence;
+using Firecloud.Client;
+
+namespace Firecloud.Persistence;
+
+/// <summary>Reads and changes the serialized snapshots of one persistence ID. See docs/internals/akka-persistence.md.</summary>
+/// <param name="client">The client.</param>
+/// <param name="guardKey">The key of the guard, which is also the prefix of the other keys.</param>
+/// <param name="headKey">The key of the journal's head.</param>
+/// <param name="cancellationToken">A token that cancels the operations.</param>
+internal sealed class EntitySnapshots(
+    IFirecloudClient client,
+    string guardKey,
+    string headKey,
+    CancellationToken cancellationToken
+)
+{
+    // Limits the bytes in flight. A transaction also reads the values that it deletes.
+    private const int ChunksPerStep = 4;
+
+    private readonly string _roots = $"{guardKey}root/";
+
+    public async Task SaveAsync(long sequenceNr, DateTime timestamp, ReadOnlyMemory<byte> data, int valueBytes)
+    {
+        ArgumentOutOfRangeException.ThrowIfNegative(sequenceNr);
+        ArgumentOutOfRangeException.ThrowIfLessThan(valueBytes, Root.HeaderBytes);
+        var (key, inlineBytes) = (RootKey(sequenceNr), Math.Min(data.Length, valueBytes - Root.HeaderBytes));
+        while (true)
+        {
+            var guard = await SweepAsync();
+            var replaced = await client.GetAsync(key, cancellationToken) is { } entry ? Root.Decode(entry).Chunks : default;
+            var chunks = new Chunks(Id: guard.Revision, Count: 0);
+            for (var rest = data[inlineBytes..]; !rest.IsEmpty && guard is not null; )
+            {
+                var chunk = rest[..Math.Min(rest.Length, valueBytes)];
+                var put = TxnOperation.Put(ChunkKey(chunks.Id, chunks.Count), chunk);
+                (chunks, rest) = (chunks with { Count = chunks.Count + 1 }, rest[chunk.Length..]);
+                guard = await TryCommitAsync(guard, guard with { Loose = chunks }, put);
+            }
+            // Reading the head makes a backup that contains the snapshot also contain the events before it.
+            var publish = TxnOperation.Put(key, new Root(timestamp, chunks, data[..inlineBytes]).Encode());
+            if (guard is not null && await TryChangeRootAsync(guard, replaced, publish, TxnOperation.Get(headKey)))
+                return;
+            // If both nodes started over, they could keep deleting each other's chunks.
+            if (chunks.Count > 1)
+            {
+                throw new InvalidOperationException(
+                    $"Snapshot {sequenceNr} was not saved, because another node changed the snapshots at {guardKey} meanwhile. Run only one actor for each persistence ID."
+                );
+            }
+        }
+    }
+
+    public async Task<(long SequenceNr, DateTime Timestamp, byte[] Data)?> LoadAsync(SnapshotSelectionCriteria criteria)
+    {
+        for (var guard = await ReadGuardAsync(); guard != Guard.Initial; )
+        {
+            var (sequenceNr, root) = await FindLatestAsync(criteria);
+            // A range read can miss both a snapshot that is added and the one that is deleted next.
+            if (await HaveRootsChangedAsync())
+                continue;
+            if (root is null)
+                break;
+            if (await TryReadDataAsync(root) is { } data)
+                return (sequenceNr, root.Timestamp, data);
+            if (!await HaveRootsChangedAsync())
+            {
+                throw new InvalidDataException(
+                    $"The snapshot {RootKey(sequenceNr)} lacks a chunk. Restore a backup, or delete the key to recover without this snapshot."
+                );
+            }
+
+            async Task<bool> HaveRootsChangedAsync() => guard.RootChanges != (guard = await ReadGuardAsync()).RootChanges;
+        }
+        return null;
+    }
+
+    public async Task DeleteAsync(SnapshotSelectionCriteria criteria)
+    {
+        await SweepAsync();
+        await foreach (var key in client.KeysAsync(RootRange(criteria), cancellationToken))
+        {
+            for (var isDone = false; !isDone; )
+            {
+                var guard = await SweepAsync();
+                var root = await client.GetAsync(key, cancellationToken) is { } entry ? Root.Decode(entry) : null;
+                isDone =
+                    root is null
+                    || !root.Matches(criteria)
+                    || await TryChangeRootAsync(guard, root.Chunks, TxnOperation.Delete(key));
+            }
+        }
+    }
+
+    /// <summary>Deletes the loose chunks, which aborts a save that is still writing them. Returns the resulting guard.</summary>
+    public async Task<Guard> SweepAsync()
+    {
+        var guard = await ReadGuardAsync();
+        while (guard.Loose is { Count: > 0 } loose)
+        {
+            var kept = Math.Max(0, loose.Count - ChunksPerStep);
+            var deletes = ChunkKeys(loose).Skip(kept).Select(TxnOperation.Delete);
+            guard = await TryCommitAsync(guard, guard with { Loose = loose with { Count = kept } }, deletes)
+                ?? await ReadGuardAsync();
+        }
+        return guard;
+    }
+
+    private async Task<(long SequenceNr, Root? Root)> FindLatestAsync(SnapshotSelectionCriteria criteria)
+    {
+        var range = RootRange(criteria) with { IsReverse = true };
+        do
+        {
+            var page = await client.GetPageAsync(range, limit: 1, cancellationToken);
+            if (page.Entries is [var (key, entry)] && Root.Decode(entry) is var root && root.Matches(criteria))
+                return (PersistenceKeys.GetNumber(key), root);
+            range = range with { After = page.Cursor };
+        } while (range.After is not null);
+        return default;
+    }
+
+    private async Task<byte[]?> TryReadDataAsync(Root root)
+    {
+        using var data = new MemoryStream();
+        data.Write(root.Inline.Span);
+        foreach (var keys in ChunkKeys(root.Chunks).Chunk(ChunksPerStep))
+        {
+            foreach (var chunk in await client.GetManyAsync(keys, cancellationToken))
+            {
+                if (chunk is null)
+                    return null;
+                data.Write(chunk.Value.Span);
+            }
+        }
+        return data.ToArray();
+    }
+
+    private async Task<bool> TryChangeRootAsync(Guard guard, Chunks released, params TxnOperation[] operations)
+    {
+        if (await TryCommitAsync(guard, guard with { RootChanges = guard.RootChanges + 1, Loose = released }, operations) is null)
+            return false;
+        if (released.Count > 0)
+            await SweepAsync();
+        return true;
+    }
+
+    // Every change goes through this method, so an unchanged guard proves that all keys read after it are unchanged too.
+    private async Task<Guard?> TryCommitAsync(Guard expected, Guard next, params IEnumerable<TxnOperation> operations)
+    {
+        next = next with { Revision = expected.Revision + 1 };
+        var txn = new Txn()
+            .If(expected == Guard.Initial ? TxnCondition.Absent(guardKey) : TxnCondition.ValueEquals(guardKey, expected.Encode()))
+            .Then(operations.Append(TxnOperation.Put(guardKey, next.Encode())));
+        return (await client.ExecuteAsync(txn, cancellationToken)).Succeeded ? next : null;
+    }
+
+    private async Task<Guard> ReadGuardAsync() =>
+        await client.GetAsync(guardKey, cancellationToken) is { } entry ? Guard.Decode(entry) : Guard.Initial;
+
+    private KeyRange RootRange(SnapshotSelectionCriteria criteria)
+    {
+        var (min, max) = (Math.Max(0, criteria.MinSequenceNr), criteria.MaxSequenceNr);
+        return max < min ? KeyRange.Between(_roots, _roots) : PersistenceKeys.Between(_roots, min, max);
+    }
+
+    private IEnumerable<StoreKey> ChunkKeys(Chunks chunks) =>
+        Enumerable.Range(0, chunks.Count).Select(i => ChunkKey(chunks.Id, i));
+
+    private string RootKey(long sequenceNr) => PersistenceKeys.At(_roots, sequenceNr);
+
+    private StoreKey ChunkKey(long id, int index) => $"{guardKey}chunk/{id}/{index}";
+
+    /// <summary>The chunks of one snapshot. The ID is the guard's revision before the first chunk was written.</summary>
+    internal readonly record struct Chunks(long Id, int Count);
+
+    /// <summary>The value that orders all changes to the snapshots of a persistence ID.</summary>
+    /// <param name="Revision">The number of transactions.</param>
+    /// <param name="RootChanges">The number of transactions that have put or deleted a root.</param>
+    /// <param name="Loose">The chunks that no root refers to.</param>
+    internal sealed record Guard(long Revision, long RootChanges, Chunks Loose)
+    {
+        public static readonly Guard Initial = new(0, 0, default);
+
+        public static Guard Decode(Entry entry)
+        {
+            var fields = Array.ConvertAll(entry.Text.Split(' '), field => long.Parse(field, CultureInfo.InvariantCulture));
+            return new Guard(fields[0], fields[1], new Chunks(fields[2], (int)fields[3]));
+        }
+
+        public string Encode() => $"{Revision} {RootChanges} {Loose.Id} {Loose.Count}";
+    }
+
+    /// <summary>The value that makes a snapshot visible. It holds the start of the data, and the chunks hold the rest.</summary>
+    private sealed record Root(DateTime Timestamp, Chunks Chunks, ReadOnlyMemory<byte> Inline)
+    {
+        public const int HeaderBytes = 20;
+
+        public static Root Decode(Entry entry)
+        {
+            var bytes = entry.Value.Span;
+            return new Root(
+                new DateTime(BinaryPrimitives.ReadInt64LittleEndian(bytes), DateTimeKind.Utc),
+                new Chunks(
+                    BinaryPrimitives.ReadInt64LittleEndian(bytes[8..]),
+                    BinaryPrimitives.ReadInt32LittleEndian(bytes[16..])
+                ),
+                entry.Value[HeaderBytes..]
+            );
+        }
+
+        public byte[] Encode()
+        {
+            var bytes = new byte[HeaderBytes + Inline.Length];
+            BinaryPrimitives.WriteInt64LittleEndian(bytes, Timestamp.Ticks);
+            BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(8), Chunks.Id);
+            BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(16), Chunks.Count);
+            Inline.CopyTo(bytes.AsMemory(HeaderBytes));
+            return bytes;
+        }
+
+        public bool Matches(SnapshotSelectionCriteria criteria) =>
+            Timestamp >= criteria.MinTimestamp.GetValueOrDefault() && Timestamp <= criteria.MaxTimeStamp;
+    }
+}

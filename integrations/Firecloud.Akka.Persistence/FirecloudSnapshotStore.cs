@@ -1,0 +1,99 @@
+using System.Runtime.CompilerServices;
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.Persistence;
+using Akka.Persistence.Snapshot;
+using Akka.Serialization;
+using Firecloud.Client;
+using Firecloud.Hosting;
+
+namespace Firecloud.Persistence;
+
+/// <summary>The snapshot store plugin. See docs/internals/akka-persistence.md.</summary>
+internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
+{
+    // Larger values would delay the requests of other entities.
+    private const int MaxValueBytes = 512 << 10;
+
+    private readonly ActorSystem _system = Context.System;
+    private readonly FirecloudClient _client = Context.System.Firecloud();
+    private readonly PersistenceSettings _settings = new(config);
+    private readonly EntityQueues _queues = new();
+    private readonly ConditionalWeakTable<SnapshotMetadata, object?> _failedSaves = [];
+
+    public override Task<PersistenceHealthCheckResult> CheckHealthAsync(CancellationToken cancellationToken = default) =>
+        PersistenceHealth.CheckAsync(_client, _settings.Keys, cancellationToken);
+
+    protected override async Task<SelectedSnapshot?> LoadAsync(
+        string persistenceId,
+        SnapshotSelectionCriteria criteria,
+        CancellationToken cancellationToken
+    ) =>
+        await RunAsync(persistenceId, snapshots => snapshots.LoadAsync(criteria), cancellationToken) is { } found
+            ? new SelectedSnapshot(new(persistenceId, found.SequenceNr, found.Timestamp), Deserialize(found.Data))
+            : null;
+
+    protected override async Task SaveAsync(SnapshotMetadata metadata, object snapshot, CancellationToken cancellationToken)
+    {
+        var data = Serialize(snapshot);
+        await ChangeAsync(metadata.PersistenceId, WriteAsync, cancellationToken);
+
+        async Task WriteAsync(EntitySnapshots snapshots)
+        {
+            var valueBytes = Math.Min(MaxValueBytes, (await _client.GetLimitsAsync(cancellationToken)).MaxValueBytes);
+            await snapshots.SaveAsync(metadata.SequenceNr, metadata.Timestamp, data, valueBytes);
+        }
+    }
+
+    protected override Task DeleteAsync(SnapshotMetadata metadata, CancellationToken cancellationToken)
+    {
+        // Akka deletes a snapshot whose save has failed, in case it is partial. Here, a snapshot with that sequence number is
+        // complete, and the events before it may already be deleted.
+        if (_failedSaves.Remove(metadata))
+            return RunAsync(metadata.PersistenceId, snapshots => snapshots.SweepAsync(), cancellationToken);
+        var latest = metadata.Timestamp == DateTime.MinValue ? DateTime.MaxValue : metadata.Timestamp;
+        return DeleteAsync(metadata.PersistenceId, new(metadata.SequenceNr, latest, metadata.SequenceNr), cancellationToken);
+    }
+
+    protected override Task DeleteAsync(
+        string persistenceId,
+        SnapshotSelectionCriteria criteria,
+        CancellationToken cancellationToken
+    ) => ChangeAsync(persistenceId, snapshots => snapshots.DeleteAsync(criteria), cancellationToken);
+
+    protected override bool ReceivePluginInternal(object message) =>
+        message is SaveSnapshotFailure failure && _failedSaves.TryAdd(failure.Metadata, null);
+
+    private Task<T> RunAsync<T>(string id, Func<EntitySnapshots, Task<T>> operation, CancellationToken stop)
+    {
+        var snapshots = new EntitySnapshots(_client, _settings.Keys.SnapshotGuard(id), _settings.Keys.Head(id), stop);
+        return _queues.RunInOrderAsync(id, () => _settings.RetryAsync(() => operation(snapshots), stop));
+    }
+
+    private async Task ChangeAsync(string id, Func<EntitySnapshots, Task> change, CancellationToken stop) =>
+        await RunAsync(
+            id,
+            async snapshots =>
+            {
+                await change(snapshots);
+                return true;
+            },
+            stop
+        );
+
+    private byte[] Serialize(object snapshot) =>
+        RecordFormat.Create(writer =>
+        {
+            var serializer = _system.Serialization.FindSerializerFor(snapshot);
+            writer.Write7BitEncodedInt(serializer.Identifier);
+            writer.Write(Serialization.ManifestFor(serializer, snapshot) ?? "");
+            writer.Write(_system.Serialization.Serialize(snapshot));
+        });
+
+    private object Deserialize(byte[] data)
+    {
+        using var reader = RecordFormat.Open(new Entry(data, EntryVersion.None));
+        var (serializerId, manifest) = (reader.Read7BitEncodedInt(), reader.ReadString());
+        return _system.Serialization.Deserialize(data[(int)reader.BaseStream.Position..], serializerId, manifest);
+    }
+}
