@@ -12,7 +12,7 @@ namespace Firecloud.Persistence;
 /// <summary>The journal plugin. See docs/internals/akka-persistence.md.</summary>
 internal sealed class FirecloudJournal : AsyncWriteJournal
 {
-    internal const int ReplayWindowBytes = 4 << 20;
+    private const int ReplayWindowBytes = 4 << 20;
 
     // Akka does not pass the recovering actor to ReplayMessagesAsync.
     private static readonly AsyncLocal<IActorRef?> ReplayTarget = new();
@@ -24,11 +24,12 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private readonly JournalWriter _writer;
     private readonly EntityQueues _queues = new();
 
-    // A rejected event uses up a sequence number. For an incarnation whose latest events are not stored, this is the sequence
-    // number that precedes them, on which its next write must depend.
-    private readonly ConcurrentDictionary<(string PersistenceId, string WriterGuid), long> _gaps = [];
+    // The sequence number that each incarnation has recovered or stored last. Its next write does not show this number, because
+    // a rejected or failed event also uses up a sequence number.
+    private readonly ConcurrentDictionary<(string PersistenceId, string WriterGuid), long> _expected = [];
+    private readonly Dictionary<IActorRef, List<(string PersistenceId, string WriterGuid)>> _incarnations = [];
 
-    // The entities that have recovered from a snapshot that was taken in such a gap, and have not written since.
+    // The entities that have recovered from a snapshot that was taken after a rejected event, and have not written since.
     private readonly ConcurrentDictionary<string, (long Snapshot, long Highest)> _snapshotGaps = [];
 
     public FirecloudJournal(Config config)
@@ -89,12 +90,22 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     protected override bool AroundReceive(Receive receive, object message)
     {
         // If an event adapter throws, Akka rejects the events without calling WriteMessagesAsync.
-        if (message is WriteMessages request && request.Messages.OfType<AtomicWrite>().FirstOrDefault() is { } first)
-            _gaps.TryAdd(GetIncarnation(first), first.LowestSequenceNr - 1);
+        if (message is WriteMessages request)
+            Register(request);
         ReplayTarget.Value = (message as ReplayMessages)?.PersistentActor;
         var isHandled = base.AroundReceive(receive, message);
         ReplayTarget.Value = null;
         return isHandled;
+    }
+
+    protected override bool ReceivePluginInternal(object message)
+    {
+        if (message is not Terminated terminated)
+            return false;
+        _incarnations.Remove(terminated.ActorRef, out var ended);
+        foreach (var each in ended ?? [])
+            _ = RunInOrderAsync(each.PersistenceId, () => Task.FromResult(_expected.TryRemove(each, out _)));
+        return true;
     }
 
     protected override async Task<IImmutableList<Exception?>?> WriteMessagesAsync(
@@ -133,6 +144,18 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private static (string PersistenceId, string WriterGuid) GetIncarnation(AtomicWrite write) =>
         (write.PersistenceId, GetMessages(write)[0].WriterGuid);
 
+    private void Register(WriteMessages request)
+    {
+        foreach (var write in request.Messages.OfType<AtomicWrite>())
+        {
+            if (!_expected.TryAdd(GetIncarnation(write), write.LowestSequenceNr - 1))
+                continue;
+            if (_incarnations.TryAdd(request.PersistentActor, []))
+                Context.Watch(request.PersistentActor);
+            _incarnations[request.PersistentActor].Add(GetIncarnation(write));
+        }
+    }
+
     // Stores the writes of one incarnation, and returns false if any is rejected.
     private async Task<bool> WriteAsync(
         IGrouping<(string PersistenceId, string WriterGuid), (int Index, AtomicWrite Write)> writes,
@@ -141,8 +164,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     )
     {
         var (id, expected) = (writes.Key.PersistenceId, writes.First().Write.LowestSequenceNr - 1);
-        if (_gaps.TryRemove(writes.Key, out var beforeGap))
-            expected = Math.Min(expected, beforeGap);
+        if (_expected.TryGetValue(writes.Key, out var known))
+            expected = Math.Min(expected, known);
         if (_snapshotGaps.TryRemove(id, out var recovered) && recovered.Snapshot == expected)
             expected = recovered.Highest;
         var limits = await _settings.RetryAsync(() => _client.GetLimitsAsync(stop), stop);
@@ -171,8 +194,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         }
         if (append.Events.Count > 0)
             await _writer.AppendAsync(append, limits, stop);
-        if (rejections[writes.Last().Index] is not null)
-            _gaps[writes.Key] = expected;
+        _expected.TryUpdate(writes.Key, expected, known);
         return areStored;
     }
 

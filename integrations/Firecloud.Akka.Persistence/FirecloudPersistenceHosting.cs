@@ -7,7 +7,7 @@ using Firecloud.Persistence;
 namespace Firecloud.Hosting;
 
 /// <summary>The options of <see cref="FirecloudPersistenceHosting.WithFirecloudPersistence"/>.</summary>
-public sealed record FirecloudPersistenceOptions
+public sealed class FirecloudPersistenceOptions
 {
     /// <summary>
     /// Gets the start of every key, or null for the HOCON setting, whose default is <c>akka/</c>. Applications that share a
