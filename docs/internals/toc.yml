@@ -12,6 +12,8 @@
   href: backups.md
 - name: Lua sandbox
   href: lua.md
+- name: Akka.Persistence plugins
+  href: akka-persistence.md
 - name: Transport
   href: transport.md
 - name: Source layout
