@@ -220,6 +220,7 @@ public sealed class FirecloudClient : IFirecloudClient
     public async Task<FirecloudLimits> GetLimitsAsync(CancellationToken cancellationToken = default)
     {
         Operations.ThrowIfClosed();
+        cancellationToken.ThrowIfCancellationRequested();
         if (Operations.Connection.Store.Limits is null)
             await Operations.Connection.WaitUntilConnectedAsync(OperationTimeout, cancellationToken).ConfigureAwait(false);
         var limits = Operations.Transactions.Limits;

@@ -83,6 +83,7 @@ internal static class ClientCalls
             ["GetPageAsync"] = (c, k, t) => c.GetPageAsync(KeyRange.Prefix(k), 1, t),
             ["CountAsync"] = (c, k, t) => c.CountAsync(KeyRange.Prefix(k), t),
             ["WatchAsync"] = (c, k, t) => StartAsync(c.WatchAsync(k.Text, null, t)),
+            ["GetLimitsAsync"] = (c, _, t) => c.GetLimitsAsync(t),
         };
 
     private static async Task StartAsync<T>(IAsyncEnumerable<T> sequence) => await sequence.AnyAsync();
