@@ -104,7 +104,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             return false;
         _incarnations.Remove(terminated.ActorRef, out var ended);
         foreach (var each in ended ?? [])
-            _ = RunInOrderAsync(each.PersistenceId, () => Task.FromResult(_expected.TryRemove(each, out _)));
+            _ = _queues.RunInOrderAsync(each.PersistenceId, () => Task.FromResult(_expected.TryRemove(each, out _)));
         return true;
     }
 
