@@ -57,10 +57,10 @@ public sealed class JournalFaultTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Stale_actor_cannot_write_after_its_event_adapter_has_used_up_a_sequence_number()
+    public async Task Stale_actor_cannot_write_after_its_rejected_first_event_has_used_up_a_sequence_number()
     {
         var stale = Start();
-        Assert.IsType<FormatException>(await stale.Ask("invalid", Deadline));
+        Assert.IsType<ArgumentException>(await stale.Ask(new byte[2 << 20], Deadline));
         Assert.Equal(1L, await Start().Ask("rival", Deadline));
         Assert.IsType<JournalConflictException>(await stale.Ask("stale", Deadline));
         Assert.Equal(1, await _cluster.Client.CountAsync($"{Prefix}event/"));
@@ -71,7 +71,7 @@ public sealed class JournalFaultTests : IAsyncLifetime
     {
         var first = Start();
         await first.Ask<long>("a", Deadline);
-        await first.Ask<FormatException>("invalid", Deadline);
+        await first.Ask<ArgumentException>(new byte[2 << 20], Deadline);
         Assert.Equal(2, (await first.Ask<SaveSnapshotSuccess>(Request.Snapshot, Deadline)).Metadata.SequenceNr);
         Assert.Equal(3L, await Start().Ask("b", Deadline));
     }
@@ -141,7 +141,7 @@ public sealed class JournalFaultTests : IAsyncLifetime
     {
         public string Manifest(object evt) => "";
 
-        public object ToJournal(object evt) => evt is "invalid" ? throw new FormatException() : new Tagged(evt, ["t"]);
+        public object ToJournal(object evt) => new Tagged(evt, ["t"]);
     }
 
     /// <summary>Persists each message, and responds with its sequence number or with the cause of the failure.</summary>

@@ -89,7 +89,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
 
     protected override bool AroundReceive(Receive receive, object message)
     {
-        // If an event adapter throws, Akka rejects the events without calling WriteMessagesAsync.
+        // Only the requests name the persistent actor.
         if (message is WriteMessages request)
             Register(request);
         ReplayTarget.Value = (message as ReplayMessages)?.PersistentActor;
