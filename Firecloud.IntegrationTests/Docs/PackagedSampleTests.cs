@@ -1,6 +1,7 @@
 // Tests the NuGet packages as a new user would use them: the README example in a new project, the samples, and the .NET tool. The
 // projects are built outside the repository, so the repository's build settings do not apply.
 using System.Diagnostics;
+using System.IO.Compression;
 using System.Runtime.InteropServices;
 using System.Text.RegularExpressions;
 using Firecloud.IntegrationTests.Processes;
@@ -174,13 +175,31 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     }
 
     [Fact]
-    public async Task Cluster_sample_starts_its_Akka_cluster_singleton()
+    public async Task Shop_sample_forms_a_cluster_stores_an_event_and_projects_it()
     {
-        var port = $"{FreePorts.Tcp(1)[0]}";
-        var info = PackedSamples.Dotnet(samples.Folder, await samples.BuildAsync("cluster"), port);
-        info.Environment["FIRECLOUD_NODE"] = _node;
+        var program = await samples.BuildAsync("shop");
+        var ports = FreePorts.Tcp(2);
+        var url = $"http://127.0.0.1:{ports[0]}";
+        var info = PackedSamples.Dotnet(Path.GetDirectoryName(program)!, program, "--urls", url, $"--management-port={ports[1]}");
+        info.Environment["ConnectionStrings__Firecloud"] = _node;
         await using var app = ServerProcess.Start(info);
-        await WaitForLogAsync(app, "The Clock singleton started on this instance: app, akka://app/user/clock");
+        await WaitForLogAsync(app, "Application started");
+        using var browser = new HttpClient();
+        using var added = await browser.PostAsync($"{url}/carts/ada/tea", null);
+        Assert.True(added.IsSuccessStatusCode, app.Log);
+        Assert.Equal("""{"items":["tea"]}""", await browser.GetStringAsync($"{url}/carts/ada"));
+        for (var clock = Stopwatch.StartNew(); await browser.GetStringAsync($"{url}/totals/tea") != "1"; await Task.Delay(50))
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), app.Log);
+    }
+
+    // A dependency on the pinned version would break Akka.Management in applications that start it themselves.
+    [Fact]
+    public void Discovery_package_does_not_raise_the_version_of_the_management_web_server()
+    {
+        var path = Directory.GetFiles(Path.Combine(samples.Folder, "packages"), "Firecloud.Akka.Discovery.*.nupkg").Single();
+        using var package = ZipFile.OpenRead(path);
+        using var manifest = new StreamReader(package.GetEntry("Firecloud.Akka.Discovery.nuspec")!.Open());
+        Assert.DoesNotContain("Ceen.Httpd", manifest.ReadToEnd(), StringComparison.Ordinal);
     }
 
     [Fact]

@@ -26,6 +26,14 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
+            // This guide shows excerpts, because its sample has several files.
+            if (Path.GetFileName(path) == "akka.md")
+            {
+                var files = Directory.GetFiles(Path.Combine(Command.Root, "samples", "shop"), "*.cs");
+                var source = string.Concat(files.Select(File.ReadAllText));
+                Assert.All(CodeSamples.ReadMarkdown(path), block => Assert.Contains(block, source, StringComparison.Ordinal));
+                continue;
+            }
             // A guide that has the name of a sample shows that sample's program.
             var program = Path.Combine(Command.Root, "samples", Path.GetFileNameWithoutExtension(path), "Program.cs");
             var blocks = File.Exists(program)

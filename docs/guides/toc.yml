@@ -2,6 +2,8 @@
   href: client.md
 - name: Setting up ASP.NET Core
   href: aspnet-core.md
+- name: Akka.NET clusters
+  href: akka.md
 - name: Distributed caching
   href: cache.md
 - name: Counters

@@ -14,6 +14,8 @@
   href: lua.md
 - name: Akka.Persistence plugins
   href: akka-persistence.md
+- name: Akka.NET discovery
+  href: akka-discovery.md
 - name: Transport
   href: transport.md
 - name: Source layout

@@ -1,0 +1,171 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using Akka.Actor;
+using Akka.Cluster;
+using Akka.Cluster.Hosting;
+using Akka.Discovery;
+using Akka.Hosting;
+using Akka.Management;
+using Akka.Remote.Hosting;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Hosting;
+using Firecloud.Testing;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Xunit;
+using AkkaCluster = Akka.Cluster.Cluster;
+
+namespace Firecloud.Tests.Extensions;
+
+/// <summary>Runs the cluster bootstrap of Akka.Management with all of its own safety margins switched off.</summary>
+public sealed class DiscoveryTests : IAsyncLifetime
+{
+    private const string Settings = """
+        akka.cluster { gossip-interval = 50ms, leader-actions-interval = 50ms, periodic-tasks-initial-delay = 50ms }
+        akka.management.cluster.bootstrap {
+          contact-point-discovery { stable-margin = 1ms, interval = 100ms, contact-with-all-contact-points = off }
+          contact-point.probe-interval = 100ms
+        }
+        """;
+
+    private static readonly TimeSpan Deadline = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan ShortLease = TimeSpan.FromMilliseconds(300);
+
+    private readonly List<IHost> _hosts = [];
+    private readonly ConcurrentQueue<string> _log = [];
+    private readonly int[] _ports = [.. FreePorts.Tcp(4).Order()];
+    private FirecloudTestCluster _store = null!;
+
+    public async Task InitializeAsync() => _store = await FirecloudTestCluster.StartAsync();
+
+    public async Task DisposeAsync()
+    {
+        await Task.WhenAll(_hosts.Select(host => host.StopAsync()));
+        _hosts.ForEach(host => host.Dispose());
+        await _store.DisposeAsync();
+    }
+
+    [Fact]
+    public async Task Bootstrap_forms_one_cluster_that_a_lower_address_joins_after_an_outage_and_then_leaves()
+    {
+        var nodes = await Task.WhenAll(_ports[1..].Select(port => StartAsync(port)));
+        await UntilAsync(() => nodes.All(node => CountUp(node) == 3));
+
+        _store.LoseQuorum();
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => LookUpAsync(nodes[0]));
+        _store.Clock.Advance(TimeSpan.FromHours(1));
+        var late = await StartAsync(_ports[0]);
+        await _store.HealAsync();
+        await UntilAsync(() => CountUp(late) == 4);
+
+        await _hosts[^1].StopAsync();
+        await UntilAsync(async () => (await LookUpAsync(nodes[0])).SequenceEqual(_ports[1..]));
+    }
+
+    [Fact]
+    public async Task Bootstrap_forms_no_cluster_while_an_unreachable_member_is_registered()
+    {
+        var member = Register("partitioned", _ports[1], TimeSpan.FromHours(1));
+        Assert.True(await member.TryClaimAsync());
+        var node = await StartAsync(_ports[0]);
+        await UntilAsync(() => _log.Any(line => line.Contains("has a registered member", StringComparison.Ordinal)));
+        Assert.Equal(0, CountUp(node));
+
+        await member.DeregisterAsync();
+        await UntilAsync(() => CountUp(node) == 1);
+    }
+
+    [Fact]
+    public async Task Bootstrap_expires_the_restored_registrations_of_crashed_members_including_one_at_its_own_address()
+    {
+        foreach (var port in _ports)
+            await Register($"{port}", port, ShortLease).RenewAsync([$"{port}"], expireOthers: false);
+        var backup = Path.Combine(Path.GetTempPath(), $"firecloud-{Guid.NewGuid():N}.backup");
+        await FirecloudBackup.BackupAsync(_store.Client, backup);
+        await _store.DisposeAsync();
+        _store = await FirecloudTestCluster.StartAsync();
+        await FirecloudBackup.RestoreAsync(_store.Client, backup);
+        File.Delete(backup);
+
+        var node = await StartAsync(_ports[1], ShortLease);
+        await UntilAsync(() => CountUp(node) == 1);
+        Assert.Equal(_ports[1], Assert.Single(await LookUpAsync(node)));
+    }
+
+    [Fact]
+    public async Task Member_shuts_down_when_another_cluster_has_formed_after_its_registration_expired()
+    {
+        var node = await StartAsync(_ports[0], ShortLease);
+        await UntilAsync(() => CountUp(node) == 1);
+        var (registration, _) = Assert.Single(await Registration.ReadAllAsync(_store.Client, "shop"));
+        var other = Register("other", _ports[1], TimeSpan.FromHours(1));
+        await other.RenewAsync(["other"], expireOthers: false);
+        await _store.Client.DeleteAsync(registration.Key("shop"));
+        await UntilAsync(async () =>
+        {
+            await other.RenewAsync(["other"], expireOthers: false);
+            return node.WhenTerminated.IsCompleted;
+        });
+    }
+
+    private static int CountUp(ActorSystem node) => AkkaCluster.Get(node).State.Members.Count(m => m.Status == MemberStatus.Up);
+
+    private static async Task<IEnumerable<int>> LookUpAsync(ActorSystem node) =>
+        (await Discovery.Get(node).Default.Lookup("shop", Deadline)).Addresses.Select(target => target.Port!.Value).Order();
+
+    private Task UntilAsync(Func<bool> condition) => UntilAsync(() => Task.FromResult(condition()));
+
+    private async Task UntilAsync(Func<Task<bool>> condition)
+    {
+        for (var clock = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
+        {
+            if (clock.Elapsed > Deadline)
+                Assert.Fail($"The condition was not met within {Deadline}.\n{string.Join('\n', _log.TakeLast(20))}");
+        }
+    }
+
+    private Registrar Register(string node, int port, TimeSpan lease) =>
+        new(_store.Client, "shop", new Registration(node, "127.0.0.1", port, lease));
+
+    private async Task<ActorSystem> StartAsync(int port, TimeSpan? lease = null)
+    {
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        builder.Services.AddSingleton<ILoggerProvider>(_ => new QueueLogger(_log));
+        builder.Services.AddAkka("app", akka =>
+            akka.ConfigureLoggers(loggers => loggers.ClearLoggers().AddLoggerFactory())
+                .WithRemoting("127.0.0.1", 0)
+                .WithClustering()
+                .WithAkkaManagement("127.0.0.1", port)
+                .WithFirecloud(_store.ConnectionString)
+                .WithFirecloudBootstrap("shop", lease)
+                .AddHocon(Settings, HoconAddMode.Prepend)
+        );
+        var host = builder.Build();
+        _hosts.Add(host);
+        await Task.Run(() => host.StartAsync());
+        return host.Services.GetRequiredService<ActorSystem>();
+    }
+
+    private sealed class QueueLogger(ConcurrentQueue<string> lines) : ILoggerProvider, ILogger
+    {
+        public ILogger CreateLogger(string categoryName) => this;
+
+        public IDisposable? BeginScope<T>(T state)
+            where T : notnull => null;
+
+        public bool IsEnabled(LogLevel logLevel) => true;
+
+        public void Log<T>(
+            LogLevel logLevel,
+            EventId eventId,
+            T state,
+            Exception? exception,
+            Func<T, Exception?, string> formatter
+        ) => lines.Enqueue($"{formatter(state, exception)} {exception?.GetBaseException().Message}");
+
+        public void Dispose() { }
+    }
+}

@@ -1,0 +1,100 @@
+using Akka.Configuration;
+using Akka.Discovery;
+using Akka.Hosting;
+using Akka.Management.Cluster.Bootstrap;
+
+namespace Firecloud.Hosting;
+
+/// <summary>Configures the Akka.Discovery method "firecloud" for the cluster bootstrap of Akka.Management.</summary>
+public static class FirecloudDiscovery
+{
+    internal const string LeaseSetting = "akka.discovery.firecloud.lease-duration";
+
+    private const string Defaults = $"""
+        akka.discovery.firecloud.class = "Firecloud.Hosting.FirecloudServiceDiscovery, Firecloud.Akka.Discovery"
+        {LeaseSetting} = 15s
+        """;
+
+    // The port filter would hide nodes that share a host from each other.
+    private const string AkkaOverrides = """
+        akka.discovery.method = firecloud
+        akka.management.cluster.bootstrap {
+          contact-point.filter-on-fallback-port = off
+          join-decider.class = "Firecloud.Hosting.FirecloudJoinDecider, Firecloud.Akka.Discovery"
+        }
+        """;
+
+    /// <summary>
+    /// Gets the settings that select this method without Akka.Hosting. They must take precedence over the defaults of
+    /// Akka.Management and Akka.Discovery.
+    /// </summary>
+    public static Config DefaultConfiguration => ConfigurationFactory.ParseString($"{Defaults}\n{AkkaOverrides}");
+
+    /// <summary>
+    /// Makes Firecloud the default discovery method, and registers the node's Akka.Management endpoint. An actor system without
+    /// Akka.Cluster only performs lookups. Also call <c>WithFirecloud</c> or <c>WithFirecloudNode</c>.
+    /// </summary>
+    /// <param name="builder">The builder of the actor system.</param>
+    /// <param name="serviceName">
+    /// The name that the nodes of one cluster share, or null to keep the service name of the cluster bootstrap, which defaults to
+    /// the name of the actor system.
+    /// </param>
+    /// <param name="leaseDuration">
+    /// How long the registration of a crashed node remains, from 100 ms to 1 hour. The default is 15 seconds.
+    /// </param>
+    /// <exception cref="ArgumentException">The service name is empty.</exception>
+    public static AkkaConfigurationBuilder WithFirecloudDiscovery(
+        this AkkaConfigurationBuilder builder,
+        string? serviceName = null,
+        TimeSpan? leaseDuration = null
+    )
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        if (serviceName is not null)
+        {
+            ArgumentException.ThrowIfNullOrWhiteSpace(serviceName);
+            builder.AddHocon(
+                $"akka.management.cluster.bootstrap.contact-point-discovery.service-name = {serviceName.ToHocon()}",
+                HoconAddMode.Prepend
+            );
+        }
+        if (leaseDuration is { } lease)
+            builder.AddHocon($"{LeaseSetting} = {lease.TotalMilliseconds:0} ms", HoconAddMode.Prepend);
+        return builder
+            .AddHocon(AkkaOverrides, HoconAddMode.Prepend)
+            .AddHocon(Defaults, HoconAddMode.Append)
+            .AddHocon(DiscoveryProvider.DefaultConfiguration(), HoconAddMode.Append)
+            // A node that still has seed nodes never performs a lookup, but nodes without seed nodes must find it.
+            .AddStartup((system, _) => LocalRegistration.Get(system));
+    }
+
+    /// <summary>
+    /// Forms or joins the service's cluster without seed nodes. This method calls <see cref="WithFirecloudDiscovery"/> and starts
+    /// Akka.Management and its cluster bootstrap, so it replaces <c>WithClusterBootstrap</c>. One node can form the cluster.
+    /// </summary>
+    /// <inheritdoc cref="WithFirecloudDiscovery"/>
+    public static AkkaConfigurationBuilder WithFirecloudBootstrap(
+        this AkkaConfigurationBuilder builder,
+        string? serviceName = null,
+        TimeSpan? leaseDuration = null
+    )
+    {
+        var options = new ClusterBootstrapOptions
+        {
+            ContactPointDiscovery = { RequiredContactPointsNr = 1 },
+            ContactPoint = { ProbeInterval = TimeSpan.FromSeconds(1) },
+        };
+        return builder
+            .WithFirecloudDiscovery(serviceName, leaseDuration)
+            .WithClusterBootstrap(options, autoStart: false)
+            .WithActors(
+                async (system, _) =>
+                {
+                    // Startup tasks would run too late, because the application may wait for the cluster while it starts its actors.
+                    LocalRegistration.Get(system);
+                    await ManagementEndpoint.StartAsync(system).ConfigureAwait(false);
+                    await ClusterBootstrap.Get(system).Start().ConfigureAwait(false);
+                }
+            );
+    }
+}

@@ -1,0 +1,61 @@
+using System.Net;
+using Akka;
+using Akka.Actor;
+using Akka.Cluster;
+using Akka.Configuration;
+using Akka.Management.Cluster.Bootstrap;
+using Akka.Management.Dsl;
+
+namespace Firecloud.Hosting;
+
+/// <summary>An Akka extension that validates the settings and starts the <see cref="RegistrationActor"/>.</summary>
+internal sealed class LocalRegistration : IExtension
+{
+    // An outage must not delay the shutdown for long. A registration that remains will expire.
+    private static readonly TimeSpan DeregisterTimeout = TimeSpan.FromSeconds(3);
+
+    private LocalRegistration(ExtendedActorSystem system)
+    {
+        if (system.Provider is not IClusterActorRefProvider)
+            return;
+        var http = AkkaManagement.Get(system).Settings.Http;
+        var config = system.Settings.Config.WithFallback(FirecloudDiscovery.DefaultConfiguration);
+        var node = RegistrationActor.NodeName(Cluster.Get(system).SelfUniqueAddress);
+        var self = Describe(node, http.Hostname, http.Port, config.GetTimeSpan(FirecloudDiscovery.LeaseSetting));
+        var service = ClusterBootstrapSettings.Create(config, system.Log).ContactPointDiscovery.EffectiveName(system)!;
+        var registrar = new Registrar(system.Firecloud(), service, self);
+        var props = Props.Create(() => new RegistrationActor(registrar)).WithDeploy(Deploy.Local);
+        Actor = system.SystemActorOf(props, "firecloud-discovery");
+        // The registration must prevent a second cluster until the node's singletons and shards have stopped.
+        CoordinatedShutdown
+            .Get(system)
+            .AddTask(CoordinatedShutdown.PhaseClusterShutdown, "firecloud-deregister", () =>
+                Actor.Ask<Done>(new RegistrationActor.Deregister(), DeregisterTimeout)
+            );
+    }
+
+    public IActorRef Actor { get; } = ActorRefs.Nobody;
+
+    public static LocalRegistration Get(ActorSystem system) => system.WithExtension<LocalRegistration, Provider>();
+
+    public static Registration Describe(string node, string host, int port, TimeSpan lease)
+    {
+        var isWildcard = IPAddress.TryParse(host, out var ip) && (ip.Equals(IPAddress.Any) || ip.Equals(IPAddress.IPv6Any));
+        if (isWildcard || port == 0 || Uri.CheckHostName(host) == UriHostNameType.Unknown)
+        {
+            throw new ConfigurationException(
+                $"Other nodes cannot connect to the Akka.Management address {host}:{port}. Pass a reachable hostName and a "
+                    + "nonzero port to WithAkkaManagement. To listen on all interfaces, also pass bindHostname: \"0.0.0.0\"."
+            );
+        }
+        if (lease < TimeSpan.FromMilliseconds(100) || lease > TimeSpan.FromHours(1))
+            throw new ConfigurationException($"{FirecloudDiscovery.LeaseSetting} is {lease}, but must be from 100 ms to 1 hour.");
+        // The cluster bootstrap recognizes the local node by the host of a URI, which is lowercase and has brackets for IPv6.
+        return new Registration(node, new UriBuilder("http", host).Uri.Host, port, lease);
+    }
+
+    private sealed class Provider : ExtensionIdProvider<LocalRegistration>
+    {
+        public override LocalRegistration CreateExtension(ExtendedActorSystem system) => new(system);
+    }
+}

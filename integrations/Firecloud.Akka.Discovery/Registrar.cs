@@ -1,0 +1,89 @@
+using Firecloud.Client;
+
+namespace Firecloud.Hosting;
+
+/// <summary>One node's part of the protocol in docs/internals/akka-discovery.md. Calls must not overlap.</summary>
+internal sealed class Registrar(IFirecloudClient client, string service, Registration self)
+{
+    public const int RenewalsPerLease = 10;
+
+    private Dictionary<string, Observation> _observations = [];
+    private EntryVersion _version = EntryVersion.None;
+    private bool _isMember;
+    private bool _hasExpired;
+
+    public string Service => service;
+
+    /// <summary>Gets the minimum time from the end of one call of <see cref="RenewAsync"/> to the start of the next.</summary>
+    public TimeSpan Interval => self.Lease / RenewalsPerLease;
+
+    /// <summary>Gets a member of the cluster that has replaced the local node's cluster, or null if there is none.</summary>
+    public string? ReplacedBy => _observations.FirstOrDefault(o => o.Value.ForeignRenewals >= RenewalsPerLease).Key;
+
+    /// <summary>Renews the local registration.</summary>
+    /// <param name="members">The members of the local node's cluster, which is empty until the node has joined.</param>
+    /// <param name="expireOthers">Whether this node measures the leases of the others and deletes the expired ones.</param>
+    public async Task RenewAsync(IReadOnlyCollection<string> members, bool expireOthers)
+    {
+        // A failure discards the observations, because the other nodes may have been unable to renew too.
+        var previous = _observations;
+        _observations = [];
+        _isMember |= members.Contains(self.Node);
+        await WriteAsync(_isMember).ConfigureAwait(false);
+        if (!expireOthers && !_hasExpired)
+            return;
+
+        var current = new Dictionary<string, Observation>();
+        var hasForeignMember = false;
+        foreach (var (other, version) in await Registration.ReadAllAsync(client, service).ConfigureAwait(false))
+        {
+            var last = previous.GetValueOrDefault(other.Node);
+            var isForeign = _hasExpired && other.IsMember && other.Node != self.Node && !members.Contains(other.Node);
+            hasForeignMember |= isForeign;
+            current[other.Node] =
+                last.Version == version
+                    ? last with
+                    {
+                        Age = last.Age + Interval,
+                    }
+                    : new Observation(version, TimeSpan.Zero, isForeign ? last.ForeignRenewals + 1 : 0);
+            if (current[other.Node].Age >= other.Lease)
+                await client.CompareAndDeleteAsync(other.Key(service), version).ConfigureAwait(false);
+        }
+        _hasExpired &= hasForeignMember;
+        _observations = current;
+    }
+
+    /// <summary>Returns true if the local node may form a cluster, because it is now the only registered member.</summary>
+    public async Task<bool> TryClaimAsync()
+    {
+        // A claim that cannot succeed must not obstruct the claims of other nodes.
+        if ((await ReadMembersAsync().ConfigureAwait(false)).Any(node => node != self.Node))
+            return false;
+        // Each claimant writes before it reads, so at least one of two claimants sees the other.
+        await WriteAsync(isMember: true).ConfigureAwait(false);
+        return _isMember = (await ReadMembersAsync().ConfigureAwait(false)).SequenceEqual([self.Node]);
+    }
+
+    public Task DeregisterAsync() => client.DeleteAsync(self.Key(service));
+
+    private async Task<IEnumerable<string>> ReadMembersAsync() =>
+        (await Registration.ReadAllAsync(client, service).ConfigureAwait(false))
+            .Where(r => r.Value.IsMember)
+            .Select(r => r.Value.Node);
+
+    // The condition prevents a delayed write with an unknown outcome from undoing a claim.
+    private async Task WriteAsync(bool isMember)
+    {
+        var value = (self with { IsMember = isMember }).ToJson();
+        CompareAndSetResult result;
+        do
+        {
+            result = await client.CompareAndSetAsync(self.Key(service), _version, value).ConfigureAwait(false);
+            _version = result.Swapped ? result.Version : result.Current?.Version ?? EntryVersion.None;
+            _hasExpired |= _isMember && _version.IsNone;
+        } while (!result.Swapped);
+    }
+
+    private readonly record struct Observation(EntryVersion Version, TimeSpan Age, int ForeignRenewals);
+}
