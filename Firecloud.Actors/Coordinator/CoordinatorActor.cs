@@ -244,11 +244,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             var reason = AdminDetails.Remove(_membershipView?.NotVotingReason) ?? "The node is starting.";
             Refuse(pending, RefusalCode.NotReady, $"{reason} Nothing was written. Try again later.");
         }
-        else
+        else if ((_node.TestHooks is { } hooks ? hooks.FilterLocalRequest(pending) : pending) is { } admitted)
         {
-            var activity = _traces.OnSubmitting(pending);
-            _coordinator.Submit(pending);
-            _traces.OnSubmitted(pending, activity);
+            var activity = _traces.OnSubmitting(admitted);
+            _coordinator.Submit(admitted);
+            _traces.OnSubmitted(admitted, activity);
         }
     }
 

@@ -298,6 +298,8 @@ public sealed class FirecloudNode : IExtension, IStore
         Flow? flow = null
     )
     {
+        if (_context.TestHooks?.FilterRangeRequest() is { } refusal)
+            return Task.FromResult(RangeResponse.Refused(refusal));
         var local = new LocalRangeRequest(request, user.Scope, flow ?? new Flow(user.Name));
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -21,6 +22,9 @@ internal interface INodeTestHooks
     /// <param name="batch">The requests that the client has sent.</param>
     /// <param name="replies">The replies that the node should send for all other requests of the batch.</param>
     RequestBatch FilterRequests(RequestBatch batch, out IReadOnlyList<Reply> replies);
+
+    /// <summary>Returns the request to execute instead of a local one, or null if this method has completed it.</summary>
+    PendingRequest? FilterLocalRequest(PendingRequest request);
 
     /// <summary>Returns the refusal for a client's range read, or null if the node should execute the read.</summary>
     OperationResult? FilterRangeRequest();

@@ -6,6 +6,7 @@ using Microsoft.Extensions.DependencyInjection;
 using NSubstitute;
 using NSubstitute.ExceptionExtensions;
 using Xunit;
+using ConnectionMultiplexer = StackExchange.Redis.ConnectionMultiplexer;
 
 namespace Firecloud.Tests.Docs;
 
@@ -24,6 +25,17 @@ public sealed class TestingGuideTests(TestClusterFixture fixture) : IClassFixtur
         // End of the code sample in testing.md.
         await using var provider = services.BuildServiceProvider();
         Assert.Equal("hello", (await provider.GetRequiredService<IFirecloudClient>().GetAsync("greeting"))?.Text);
+    }
+
+    [Fact]
+    public async Task Redis_sample_writes_to_the_cluster()
+    {
+        var cluster = fixture.Cluster;
+        // Start of the code sample in testing.md.
+        await using var redis = await ConnectionMultiplexer.ConnectAsync(await cluster.StartRedisAsync());
+        await redis.GetDatabase().StringSetAsync("session:42", "ada", TimeSpan.FromMinutes(20));
+        // End of the code sample in testing.md.
+        Assert.Equal("ada", (await cluster.Client.GetAsync("session:42"))?.Text);
     }
 
     [Fact]

@@ -79,6 +79,16 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     }
 
     /// <summary>
+    /// Makes a node serve the Redis protocol without authentication. The listener stops and restarts with its node and keeps its
+    /// address. The clock and the injected failures also apply to Redis clients.
+    /// </summary>
+    /// <param name="node">The zero-based index of the node.</param>
+    /// <returns>The address as host:port, which is also a connection string for StackExchange.Redis.</returns>
+    /// <exception cref="ArgumentOutOfRangeException">The cluster has no node with this index.</exception>
+    /// <exception cref="ObjectDisposedException">The cluster was disposed.</exception>
+    public Task<string> StartRedisAsync(int node = 0) => Task.Run(GetNode(node).StartRedisAsync);
+
+    /// <summary>
     /// Makes the nodes respond to reads and writes as if they had no quorum, until <see cref="HealAsync"/> is called. In every
     /// client, those operations throw <see cref="FirecloudRefusedException"/> with <see cref="RefusalReason.NoQuorum"/>.
     /// </summary>
@@ -164,7 +174,8 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     // Starting an actor system blocks, so the nodes start on the thread pool and not on the test framework's threads.
     private async Task StartNodesAsync(IEnumerable<TestNode> nodes, CancellationToken cancellationToken)
     {
-        await Task.Run(() => nodes.ToList().ForEach(node => node.Start()), cancellationToken).ConfigureAwait(false);
+        foreach (var node in nodes)
+            await Task.Run(node.StartAsync, cancellationToken).ConfigureAwait(false);
         await WaitUntilSettledAsync(cancellationToken).ConfigureAwait(false);
         for (
             var waited = Stopwatch.StartNew();

@@ -15,6 +15,7 @@ internal sealed class InjectedFailures
 
     // The slots of the commits with an unknown outcome. Their clients must not read the outcome from them, but the nodes may.
     private readonly HashSet<(ulong Client, Key Slot)> _hiddenSlots = [];
+    private ulong _localRequests;
     private long _remainingWrites;
     private bool _appliesWrites;
     private bool _isQuorumLost;
@@ -47,39 +48,42 @@ internal sealed class InjectedFailures
     }
 
     /// <summary>Returns the status with which a request fails, or null if the node should execute the request.</summary>
-    public ReplyStatus? OnRequest(Request request)
+    public ReplyStatus? OnRequest(RequestId id, Key key, Operation operation)
     {
         lock (_gate)
         {
             if (_isQuorumLost)
                 return ReplyStatus.NoQuorum;
-            if (_remainingWrites > 0 && CountsAsWrite(request) && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+            if (_remainingWrites > 0 && CountsAsWrite(key, operation) && _unknownWrites.TryAdd(id, _appliesWrites))
             {
                 _remainingWrites--;
-                if (TransactionKeys.IsSlot(request.Key.Span))
-                    _hiddenSlots.Add((request.Id.Client, request.Key));
+                if (TransactionKeys.IsSlot(key.Span))
+                    _hiddenSlots.Add((id.Client, key));
             }
-            if (_hiddenSlots.Contains((request.Id.Client, request.Key)))
-                _unknownWrites.TryAdd(request.Id, false);
-            return _unknownWrites.TryGetValue(request.Id, out var isApplied) && !isApplied ? ReplyStatus.Unknown : null;
+            if (_hiddenSlots.Contains((id.Client, key)))
+                _unknownWrites.TryAdd(id, false);
+            return _unknownWrites.TryGetValue(id, out var isApplied) && !isApplied ? ReplyStatus.Unknown : null;
         }
     }
 
+    /// <summary>Returns an ID for a request of a Redis client, which has none before it reaches the gateway.</summary>
+    public RequestId CreateLocalId() => new(0, Interlocked.Increment(ref _localRequests));
+
     /// <summary>Returns true if the client must not receive the result of an executed request.</summary>
-    public bool IsOutcomeHidden(Reply reply)
+    public bool IsOutcomeHidden(RequestId id, Outcome outcome)
     {
         lock (_gate)
         {
             // The write continues as a transaction, whose commit must fail instead.
-            if (reply.Outcome == Outcome.NeedsTree && _unknownWrites.Remove(reply.Id))
+            if (outcome == Outcome.NeedsTree && _unknownWrites.Remove(id))
                 _remainingWrites++;
-            return _unknownWrites.ContainsKey(reply.Id);
+            return _unknownWrites.ContainsKey(id);
         }
     }
 
     // A transaction counts as one write, which is its commit.
-    private static bool CountsAsWrite(Request request) =>
-        request.Operation is { IsRead: false, Step: null } operation
-        && !PageKeys.Contains(request.Key.Span)
-        && (!TransactionKeys.IsSlot(request.Key.Span) || CommitRecord.IsCommit(operation.Value));
+    private static bool CountsAsWrite(Key key, Operation operation) =>
+        operation is { IsRead: false, Step: null }
+        && !PageKeys.Contains(key.Span)
+        && (!TransactionKeys.IsSlot(key.Span) || CommitRecord.IsCommit(operation.Value));
 }

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -11,6 +12,16 @@ namespace Firecloud.Testing;
 /// <param name="nodeCount">The number of nodes in the cluster, each of which has one vote.</param>
 internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : INodeTestHooks
 {
+    private static readonly OperationResult Unknown = OperationResult.Unknown("The test has called MakeWriteOutcomesUnknown.");
+
+    private readonly OperationResult _noQuorum = OperationResult.Refused(
+        RefusalCode.NoQuorum,
+        "No quorum: the test has called LoseQuorum."
+    ) with
+    {
+        VotesNeeded = nodeCount / 2 + 1,
+    };
+
     private IOpenStore? _store;
 
     public Rules Rules { get; } = new() { Expiration = new SharedClockExpirationRules() };
@@ -23,7 +34,7 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
         var (admitted, rejected) = (new List<Request>(), new List<Reply>());
         foreach (var request in batch.Requests)
         {
-            if (failures.OnRequest(request) is { } status)
+            if (failures.OnRequest(request.Id, request.Key, request.Operation) is { } status)
                 rejected.Add(
                     new Reply
                     {
@@ -39,18 +50,28 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
         return batch with { Requests = admitted };
     }
 
-    public OperationResult? FilterRangeRequest() =>
-        failures.IsQuorumLost
-            ? OperationResult.Refused(RefusalCode.NoQuorum, "No quorum: the test has called LoseQuorum.") with
-            {
-                VotesNeeded = nodeCount / 2 + 1,
-            }
-            : null;
+    public PendingRequest? FilterLocalRequest(PendingRequest request)
+    {
+        // The node's background work, whose principals have names in parentheses, must not consume the injected failures.
+        if (request.Flow.Principal.StartsWith('('))
+            return request;
+        var id = failures.CreateLocalId();
+        if (failures.OnRequest(id, request.Key, request.Operation) is { } status)
+        {
+            request.Complete(status == ReplyStatus.NoQuorum ? _noQuorum : Unknown);
+            return null;
+        }
+        return failures.IsOutcomeHidden(id, Outcome.Applied)
+            ? new HiddenWrite(request, id, failures) { Flow = request.Flow, MinFloor = request.MinFloor }
+            : request;
+    }
+
+    public OperationResult? FilterRangeRequest() => failures.IsQuorumLost ? _noQuorum : null;
 
     public ReplyBatch FilterReplies(ReplyBatch batch) => batch with { Replies = [.. batch.Replies.Select(HideOutcome)] };
 
     private Reply HideOutcome(Reply reply) =>
-        reply.Status == ReplyStatus.Done && failures.IsOutcomeHidden(reply)
+        reply.Status == ReplyStatus.Done && failures.IsOutcomeHidden(reply.Id, reply.Outcome)
             ? new Reply
             {
                 Id = reply.Id,
@@ -58,6 +79,13 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
                 Status = ReplyStatus.Unknown,
             }
             : reply;
+
+    private sealed class HiddenWrite(PendingRequest write, RequestId id, InjectedFailures failures)
+        : PendingRequest(write.Key, write.Operation, write.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) =>
+            write.Complete(result.Kind == ResultKind.Done && failures.IsOutcomeHidden(id, result.Outcome) ? Unknown : result);
+    }
 
     // A production node measures leases on its monotonic clock and restarts them when a shard changes its owner, because the
     // clocks of different machines may disagree. All nodes of a test cluster read the same wall clock, so that clock is enough.

@@ -1,8 +1,10 @@
+using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Server;
 using Firecloud.Transport;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
@@ -16,12 +18,15 @@ namespace Firecloud.Testing;
 /// <param name="hooks">The hooks of this node, which also hold its data.</param>
 internal sealed class TestNode(int index, IReadOnlyList<string> members, TimeProvider clock, NodeTestHooks hooks)
 {
+    private readonly string _redisAddress = $"127.0.0.1:{PortAllocator.Allocate(1, SocketType.Stream)[0]}";
     private ActorSystem? _system;
     private FirecloudNode? _node;
+    private FirecloudServers? _servers;
+    private bool _servesRedis;
 
     public bool IsRunning => _system is not null;
 
-    public void Start()
+    public Task StartAsync()
     {
         var settings = ConfigurationFactory.ParseString(
             $$"""
@@ -30,6 +35,9 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
               votes = [{{string.Join(", ", members.Select(_ => "1"))}}]
               node = {{index}}
               storage.kind = memory
+              kv739 = off
+              resp.listen = "{{_redisAddress}}"
+              resp.allow-flushall = on
             }
             akka {
               loglevel = OFF
@@ -56,15 +64,28 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
         }
         ((SleepingScheduler)_system.Scheduler).Time = new WallClockOnly(clock);
         _node = FirecloudNode.StartWithHooks(_system, hooks);
+        return _servesRedis ? StartRedisAsync() : Task.CompletedTask;
+    }
+
+    /// <summary>Serves the Redis protocol whenever the node runs, and returns the address.</summary>
+    public async Task<string> StartRedisAsync()
+    {
+        _servesRedis = true;
+        if (_node is not null)
+            _servers ??= await FirecloudServers.StartAsync(_node.System, _node).ConfigureAwait(false);
+        return _redisAddress;
     }
 
     public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _node!.StatusAsync(timeout);
 
-    public Task StopAsync()
+    public async Task StopAsync()
     {
-        var system = _system;
-        (_system, _node) = (null, null);
-        return system?.Terminate() ?? Task.CompletedTask;
+        var (system, servers) = (_system, _servers);
+        (_system, _node, _servers) = (null, null, null);
+        if (servers is not null)
+            await servers.DisposeAsync().ConfigureAwait(false);
+        if (system is not null)
+            await system.Terminate().ConfigureAwait(false);
     }
 
     // Takes only the wall-clock time from the test's clock. A jump of the monotonic clock would expire requests and heartbeats.
