@@ -154,7 +154,7 @@ public sealed class FirecloudReadJournal
             if (after > counter)
                 throw new InvalidOperationException(
                     $"The offset {after} is beyond the last offset {counter} of the tag '{tag}', so the query would skip events. "
-                        + "The offset belongs to another tag or journal, or is newer than a restored backup. Rebuild the projection."
+                        + "The offset belongs to another tag, or is newer than a restored backup. Rebuild the projection."
                 );
             await foreach (var (pointer, entry) in store.ReadTaggedAsync(tag, after, counter, stop))
             {

@@ -71,8 +71,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
 
         FirecloudOutcomeUnknownException CreateUnknown(string reason, Exception? cause) =>
             new(
-                $"The events of '{append.PersistenceId}' up to {append.Highest} may have been written. Restart the actor, so that "
-                    + $"it recovers the stored history. The attempt to resolve the outcome failed: {reason}",
+                $"The events of '{append.PersistenceId}' up to {append.Highest} may have been written. Restart the actor, so "
+                    + $"that it recovers the stored history. The attempt to resolve the outcome failed: {reason}",
                 cause
             );
     }
