@@ -90,7 +90,7 @@ public static class FirecloudDiscovery
             .WithActors(
                 async (system, _) =>
                 {
-                    // Startup tasks would run too late, because the application may wait for the cluster while it starts its actors.
+                    // A startup task would run too late for an application that waits for the cluster while it starts actors.
                     LocalRegistration.Get(system);
                     await ManagementEndpoint.StartAsync(system).ConfigureAwait(false);
                     await ClusterBootstrap.Get(system).Start().ConfigureAwait(false);
