@@ -93,6 +93,28 @@ public sealed class JournalFaultTests : IAsyncLifetime
         Assert.IsType<JournalConflictException>(await outcome.Task.WaitAsync(Deadline));
     }
 
+    [Theory, InlineData(true, typeof(JournalConflictException)), InlineData(false, typeof(RecoveryCompleted))]
+    public async Task Recovery_skips_deleted_events_unless_a_snapshot_was_saved_after_it_began(bool saves, Type expected)
+    {
+        var first = Start();
+        await first.Ask<long>("a", Deadline);
+        await first.Ask<SaveSnapshotSuccess>(Request.Snapshot, Deadline);
+        await first.Ask<long>("b", Deadline);
+        var outcome = new TaskCompletionSource<object>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Start(message =>
+        {
+            if (message is not SnapshotOffer)
+            {
+                outcome.TrySetResult(message);
+                return;
+            }
+            if (saves)
+                first.Ask<SaveSnapshotSuccess>(Request.Snapshot, Deadline).Wait();
+            first.Ask<DeleteMessagesSuccess>(Request.Delete, Deadline).Wait();
+        });
+        Assert.IsType(expected, await outcome.Task.WaitAsync(Deadline));
+    }
+
     [Fact]
     public async Task Live_queries_survive_an_outage_that_fails_a_current_query_and_the_health_check()
     {

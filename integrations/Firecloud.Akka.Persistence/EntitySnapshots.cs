@@ -22,6 +22,9 @@ internal sealed class EntitySnapshots(
 
     private readonly string _roots = $"{guardKey}root/";
 
+    /// <summary>Gets the <see cref="Guard.RootChanges"/> at which <see cref="LoadAsync"/> has selected its result.</summary>
+    public long LoadedRootChanges { get; private set; }
+
     public async Task SaveAsync(long sequenceNr, DateTime timestamp, ReadOnlyMemory<byte> data, int valueBytes)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(sequenceNr);
@@ -61,6 +64,7 @@ internal sealed class EntitySnapshots(
             // A range read can miss both a snapshot that is added and the one that is deleted next.
             if (await HaveRootsChangedAsync())
                 continue;
+            LoadedRootChanges = guard.RootChanges;
             if (root is null)
                 break;
             if (await TryReadDataAsync(root) is { } data)
@@ -156,7 +160,7 @@ internal sealed class EntitySnapshots(
         return (await client.ExecuteAsync(txn, cancellationToken)).Succeeded ? next : null;
     }
 
-    private async Task<Guard> ReadGuardAsync() =>
+    public async Task<Guard> ReadGuardAsync() =>
         await client.GetAsync(guardKey, cancellationToken) is { } entry ? Guard.Decode(entry) : Guard.Initial;
 
     private KeyRange RootRange(SnapshotSelectionCriteria criteria)

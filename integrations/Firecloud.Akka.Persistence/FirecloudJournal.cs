@@ -62,6 +62,13 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     {
         var target = ReplayTarget.Value as ActorRefWithCell;
         var head = await _store.ReadHeadAsync(persistenceId, CancellationToken.None);
+        // The deleted events may be part of a snapshot that another incarnation has saved since the actor loaded its own.
+        if (
+            SnapshotLoads.Take(ReplayTarget.Value) is { } isStaleAsync
+            && fromSequenceNr <= head.DeletedTo
+            && await isStaleAsync()
+        )
+            await RequireNotDeletedAsync(persistenceId, fromSequenceNr);
         var (next, last) = (Math.Max(fromSequenceNr, head.DeletedTo + 1), Math.Min(toSequenceNr, head.Highest));
         var (windowEvents, windowBytes) = (0, 0);
         await foreach (var (key, entry) in _store.ReadEventsAsync(persistenceId, next, last, max))

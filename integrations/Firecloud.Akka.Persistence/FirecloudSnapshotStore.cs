@@ -15,6 +15,9 @@ internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
     // Larger values would delay the requests of other entities.
     private const int MaxValueBytes = 512 << 10;
 
+    // Akka does not pass the recovering actor to LoadAsync.
+    private static readonly AsyncLocal<IActorRef?> LoadTarget = new();
+
     private readonly ActorSystem _system = Context.System;
     private readonly FirecloudClient _client = Context.System.Firecloud();
     private readonly PersistenceSettings _settings = new(config);
@@ -28,10 +31,30 @@ internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
         string persistenceId,
         SnapshotSelectionCriteria criteria,
         CancellationToken cancellationToken
-    ) =>
-        await RunAsync(persistenceId, snapshots => snapshots.LoadAsync(criteria), cancellationToken) is { } found
+    )
+    {
+        var (loaded, rootChanges) = await RunAsync(
+            persistenceId,
+            async snapshots => (await snapshots.LoadAsync(criteria), snapshots.LoadedRootChanges),
+            cancellationToken
+        );
+        if (LoadTarget.Value is { } actor)
+            SnapshotLoads.Add(actor, IsStaleAsync);
+        return loaded is { } found
             ? new SelectedSnapshot(new(persistenceId, found.SequenceNr, found.Timestamp), Deserialize(found.Data))
             : null;
+
+        async Task<bool> IsStaleAsync() =>
+            (await RunAsync(persistenceId, snapshots => snapshots.ReadGuardAsync(), default)).RootChanges != rootChanges;
+    }
+
+    protected override bool AroundReceive(Receive receive, object message)
+    {
+        LoadTarget.Value = message is LoadSnapshot ? Sender : null;
+        var isHandled = base.AroundReceive(receive, message);
+        LoadTarget.Value = null;
+        return isHandled;
+    }
 
     protected override async Task SaveAsync(SnapshotMetadata metadata, object snapshot, CancellationToken cancellationToken)
     {
