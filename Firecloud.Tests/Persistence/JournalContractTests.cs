@@ -142,6 +142,15 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     }
 
     [Fact]
+    public async Task Stale_incarnation_cannot_write_after_a_failure_has_aligned_its_sequence_number()
+    {
+        await _first.StoreAsync(_id, 1, ["a"]);
+        await _second.StoreAsync(_id, 2, ["b"]);
+        Assert.Equal("ff", string.Concat(await Task.WhenAll(_first.WriteAsync(_id, 2, ["x"]), _first.WriteAsync(_id, 3, ["y"]))));
+        Assert.Equal("[1a 2b] 2", await ReplayAsync());
+    }
+
+    [Fact]
     public async Task Many_stale_incarnations_do_not_open_the_circuit_breaker()
     {
         await _first.StoreAsync(_id, 1, ["a"]);
