@@ -49,7 +49,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Bootstrap_forms_one_cluster_that_a_lower_address_joins_after_an_outage_and_then_leaves()
+    public async Task Bootstrap_forms_one_cluster_that_a_lower_address_joins_after_an_outage_and_after_a_restart()
     {
         var nodes = await Task.WhenAll(_ports[1..].Select(port => StartAsync(port)));
         await UntilAsync(() => nodes.All(node => CountUp(node) == 3));
@@ -63,6 +63,9 @@ public sealed class DiscoveryTests : IAsyncLifetime
 
         await _hosts[^1].StopAsync();
         await UntilAsync(async () => (await LookUpAsync(nodes[0])).SequenceEqual(_ports[1..]));
+        await late.WhenTerminated;
+        var restarted = await StartAsync(_ports[0]);
+        await UntilAsync(() => AkkaCluster.Get(restarted).SelfMember.Status == MemberStatus.Up);
     }
 
     [Fact]
@@ -111,6 +114,19 @@ public sealed class DiscoveryTests : IAsyncLifetime
         });
     }
 
+    [Fact]
+    public async Task Bootstrap_joins_a_cluster_that_was_formed_with_seed_nodes()
+    {
+        var seeds = $"""
+            akka.remote.dot-netty.tcp.port = {_ports[3]}
+            akka.cluster.seed-nodes = ["akka.tcp://app@127.0.0.1:{_ports[3]}"]
+            """;
+        await StartAsync(_ports[1], settings: seeds);
+        await UntilAsync(async () => (await Registration.ReadAllAsync(_store.Client, "shop")).Any(r => r.Value.IsMember));
+        var node = await StartAsync(_ports[0]);
+        await UntilAsync(() => CountUp(node) == 2);
+    }
+
     private static int CountUp(ActorSystem node) => AkkaCluster.Get(node).State.Members.Count(m => m.Status == MemberStatus.Up);
 
     private static async Task<IEnumerable<int>> LookUpAsync(ActorSystem node) =>
@@ -130,7 +146,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     private Registrar Register(string node, int port, TimeSpan lease) =>
         new(_store.Client, "shop", new Registration(node, "127.0.0.1", port, lease));
 
-    private async Task<ActorSystem> StartAsync(int port, TimeSpan? lease = null)
+    private async Task<ActorSystem> StartAsync(int port, TimeSpan? lease = null, string settings = "")
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         builder.Services.AddSingleton<ILoggerProvider>(_ => new QueueLogger(_log));
@@ -141,7 +157,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
                 .WithAkkaManagement("127.0.0.1", port)
                 .WithFirecloud(_store.ConnectionString)
                 .WithFirecloudBootstrap("shop", lease)
-                .AddHocon(Settings, HoconAddMode.Prepend)
+                .AddHocon($"{Settings}\n{settings}", HoconAddMode.Prepend)
         );
         var host = builder.Build();
         _hosts.Add(host);

@@ -13,6 +13,8 @@ namespace Firecloud.Hosting;
 /// </remarks>
 internal static class ManagementEndpoint
 {
+    private delegate Task Handler(Stream stream, EndPoint remote, string logId, Func<bool> isConnected);
+
     public static async Task StartAsync(ActorSystem system)
     {
         var management = AkkaManagement.Get(system);
@@ -31,13 +33,50 @@ internal static class ManagementEndpoint
             ip = (await Dns.GetHostAddressesAsync(http.EffectiveBindHostname, AddressFamily.InterNetwork).ConfigureAwait(false))[
                 0
             ];
-        var routerType = typeof(ServerBinding).Assembly.GetTypes().Single(type => type.Name == "AkkaRouter");
         var config = Activator.CreateInstance(configType!);
-        configType!.GetProperty("Router")!.SetValue(config, Activator.CreateInstance(routerType, system, management.Routes()));
-        var stop = new CancellationTokenSource();
-        system.RegisterOnTermination(stop.Cancel);
-        var endpoint = new IPEndPoint(ip, http.EffectiveBindPort);
-        if (listen.Invoke(null, [endpoint, false, config, stop.Token]) is Task { Exception.InnerException: { } error })
-            throw new IOException($"Akka.Management cannot listen on {endpoint}. Pass a free port to WithAkkaManagement.", error);
+        configType!.GetProperty("Router")!.SetValue(config, new AkkaRouter(system, management.Routes()));
+        var bridgeType = listen.DeclaringType!.GetNestedType("InterProcessBridge")!;
+        var bridge = Activator.CreateInstance(bridgeType, false, config);
+        var handler = bridgeType.GetMethod("HandleRequestAsync")!.CreateDelegate<Handler>(bridge);
+
+        // Ceen's own listener lacks SO_REUSEADDR, so a node could not restart until its old connections had left TIME_WAIT.
+        var listener = new TcpListener(ip, http.EffectiveBindPort);
+        try
+        {
+            listener.Start();
+        }
+        catch (SocketException e)
+        {
+            throw new IOException(
+                $"Akka.Management cannot listen on {listener.LocalEndpoint}: {e.Message}. Pass a local address and a free port "
+                    + "to WithAkkaManagement.",
+                e
+            );
+        }
+        system.RegisterOnTermination(listener.Dispose);
+        _ = AcceptAsync(listener.Server, handler, system.WhenTerminated);
+    }
+
+    private static async Task AcceptAsync(Socket listener, Handler handler, Task terminated)
+    {
+        while (!terminated.IsCompleted)
+        {
+            try
+            {
+                _ = ServeAsync(await listener.AcceptAsync().ConfigureAwait(false), handler, terminated);
+            }
+            catch (Exception e) when (e is SocketException or ObjectDisposedException)
+            {
+                // The delay prevents a busy loop while the process has no free file descriptors.
+                await Task.Delay(100).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private static async Task ServeAsync(Socket socket, Handler handler, Task terminated)
+    {
+        using var stream = new NetworkStream(socket, ownsSocket: true);
+        var serving = Task.Run(() => handler(stream, socket.RemoteEndPoint!, "", () => socket.Connected));
+        await Task.WhenAny(serving, terminated).ConfigureAwait(false);
     }
 }
