@@ -76,7 +76,7 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
     {
         var akka = new AkkaConfigurationBuilder(new ServiceCollection(), "app");
         akka.WithFirecloudNode($"akka.loglevel = DEBUG\n{GetSettings(0, 1)}");
-        Assert.Equal($"{FirecloudLeaseOption.Default.Root}", $"{akka.Configuration.Value.Root}");
+        Assert.Equal($"{FirecloudLease.DefaultConfiguration.Root}", $"{akka.Configuration.Value.Root}");
     }
 
     [Fact]

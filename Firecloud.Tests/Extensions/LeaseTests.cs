@@ -4,6 +4,7 @@ using Akka.Actor;
 using Akka.Cluster;
 using Akka.Cluster.Hosting;
 using Akka.Cluster.Hosting.SBR;
+using Akka.Configuration;
 using Akka.Coordination;
 using Akka.Hosting;
 using Akka.Remote;
@@ -51,8 +52,8 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.True(await firstLease.Acquire(), "Acquire must succeed for the current owner of the lease.");
         Assert.True(firstLease.CheckLease());
         Assert.False(await secondLease.Acquire());
-        // A lease and a lock with the same name exclude each other.
-        Assert.Null(await fixture.Remote.TryLockAsync("test", new LockOptions { Wait = TimeSpan.Zero }));
+        // The lease is an ordinary lock.
+        Assert.Null(await fixture.Remote.TryLockAsync("akka/lease/test", new LockOptions { Wait = TimeSpan.Zero }));
         // A second lease instance cannot acquire the lease even with the same owner name, because it may belong to a different
         // process.
         Assert.False(await GetLease(secondHost, "a").Acquire());
@@ -61,7 +62,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var lost = new TaskCompletionSource<Exception?>();
         Assert.True(await secondLease.Acquire(e => lost.TrySetResult(e)));
         Assert.False(await firstLease.Acquire());
-        await fixture.Remote.DeleteAsync(StoreKey.ForLock("test"));
+        await fixture.Remote.DeleteAsync(StoreKey.ForLock("akka/lease/test"));
         await lost.Task.WaitAsync(TimeSpan.FromSeconds(10));
         Assert.False(secondLease.CheckLease());
         Assert.True(await firstLease.Acquire());
@@ -76,6 +77,26 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => GetLease(host, "a").Acquire());
         Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));
         Assert.Contains("127.0.0.1:1", e.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Leases_with_different_key_prefixes_are_independent_with_and_without_Akka_Hosting()
+    {
+        var node = fixture.Cluster.GetEndpoint(0);
+        using var host = await StartAsync("app", b => b.WithFirecloud([node], lease: new() { KeyPrefix = "staging:" }));
+        var config = ConfigurationFactory.ParseString($"akka.firecloud.nodes = [\"{node}\"]");
+        using var plain = ActorSystem.Create("app", config.WithFallback(FirecloudLease.DefaultConfiguration));
+        foreach (var system in (ActorSystem[])[host.Services.GetRequiredService<ActorSystem>(), plain])
+            Assert.True(await LeaseProvider.Get(system).GetLease("shared", FirecloudLease.ConfigPath, "owner").Acquire());
+        Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("staging:lease/shared")));
+    }
+
+    [Fact]
+    public void WithFirecloud_keeps_the_secret_out_of_the_configuration()
+    {
+        var secret = $"{Guid.NewGuid():N}{Guid.NewGuid():N}";
+        var akka = new AkkaConfigurationBuilder(new ServiceCollection(), "app").WithFirecloud($"127.0.0.1:1,secret={secret}");
+        Assert.DoesNotContain(secret, akka.Configuration.Value.ToString(true), StringComparison.Ordinal);
     }
 
     [Theory, InlineData("singleton"), InlineData("sharding"), InlineData("resolver")]
@@ -114,9 +135,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
             await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
-        // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that has the name of their lease.
-        Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("app-singleton-akka://app/user/counter")));
-        var shardLocks = Enumerable.Range(0, 10).Select(shard => StoreKey.ForLock($"app-shard-entities-{shard}"));
+        // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that is named after their lease.
+        Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("akka/lease/app-singleton-akka://app/user/counter")));
+        var shardLocks = Enumerable.Range(0, 10).Select(shard => StoreKey.ForLock($"akka/lease/app-shard-entities-{shard}"));
         Assert.Contains(await fixture.Remote.GetManyAsync([.. shardLocks]), shardLock => shardLock is not null);
 
         AkkaConfigurationBuilder ConfigureCluster(AkkaConfigurationBuilder builder, int seedPort) =>

@@ -25,7 +25,7 @@ public static class FirecloudHosting
     /// <param name="options">
     /// The client options, or null to use the defaults. By default, the client logs to the application's logger factory.
     /// </param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
+    /// <param name="lease">The settings of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
     /// <exception cref="ArgumentException">The list is null, or an address or a lease timeout is invalid.</exception>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
@@ -43,13 +43,13 @@ public static class FirecloudHosting
         // The client is created on first use, so an unusable secret would otherwise not fail the start of the application.
         if (options?.Secret is { Length: > 0 })
             _ = ClientSystem.BuildConfig(options);
-        builder.AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append);
+        builder.AddHocon(FirecloudLease.DefaultConfiguration, HoconAddMode.Append);
         lease?.Apply(builder);
         if (options is not null)
             builder.AddSetup(new SystemClient.OptionsSetup(options));
-        var secret = options?.Secret is { } text ? $"secret = {Hocon.Quote(text)}\n" : "";
+        // The secret stays out of the configuration, which applications log with akka.log-config-on-start.
         return builder.AddHocon(
-            $"{SystemClient.Section} {{\nnodes = {Hocon.List(addresses)}\n{secret}"
+            $"{SystemClient.Section} {{\nnodes = {Hocon.List(addresses)}\n"
                 + (options?.FastPath == false ? "fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
@@ -60,7 +60,7 @@ public static class FirecloudHosting
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="connectionString">The node addresses and settings, such as "db1:8808,secret=file:PATH".</param>
     /// <param name="options">The client options, which the connection string overrides, or null to use the defaults.</param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
+    /// <param name="lease">The settings of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
     /// <exception cref="ArgumentException">The connection string or a lease timeout is invalid.</exception>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
@@ -88,7 +88,7 @@ public static class FirecloudHosting
     /// The node's settings as HOCON (see docs/reference/configuration.md). The <c>firecloud</c> section of the application's
     /// configuration provides the settings that are missing here.
     /// </param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
+    /// <param name="lease">The settings of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
     /// <exception cref="ArgumentException">The settings are null, or a lease timeout is invalid.</exception>
     /// <exception cref="ConfigurationException">The settings are not valid HOCON.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(
@@ -104,7 +104,7 @@ public static class FirecloudHosting
         HoconValidator.CheckSubstitutions(nameof(settings), config);
         lease?.Apply(builder);
         return builder
-            .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
+            .AddHocon(FirecloudLease.DefaultConfiguration, HoconAddMode.Append)
             .AddSetup(new EmbeddedNode.NodeSetup(config))
             .StartActors((system, _) => EmbeddedNode.GetOrStart(system));
     }

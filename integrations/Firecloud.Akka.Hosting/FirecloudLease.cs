@@ -1,4 +1,4 @@
-// The lease is implemented as a Firecloud lock (see FirecloudLock) that has the name of the lease, so the holder considers the
+// The lease is implemented as a Firecloud lock (see FirecloudLock) that is named after the lease, so the holder considers the
 // lease lost before any other process can acquire it.
 //
 // The holder name consists of the Akka owner name and a random number that is generated for each acquisition. A process that
@@ -7,6 +7,7 @@
 using System.Security.Cryptography;
 using System.Text;
 using Akka.Actor;
+using Akka.Configuration;
 using Akka.Coordination;
 using Firecloud.Client;
 using Firecloud.Client.Locks;
@@ -25,6 +26,8 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// </summary>
     public const string ConfigPath = "akka.coordination.lease.firecloud";
 
+    internal const string DefaultKeyPrefix = "akka/";
+
     private readonly FirecloudClient _client;
     private readonly SemaphoreSlim _operationLock = new(1);
 
@@ -41,6 +44,9 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// </param>
     public FirecloudLease(LeaseSettings settings, ExtendedActorSystem system)
         : base(settings) => _client = SystemClient.Get(system).Client;
+
+    /// <summary>Gets the default settings of the lease. Without Akka.Hosting, add them as a fallback.</summary>
+    public static Config DefaultConfiguration => ConfigurationFactory.ParseString(FirecloudLeaseOption.DefaultHocon);
 
     /// <summary>Acquires the lease. If this instance already holds the lease, the call succeeds immediately.</summary>
     /// <returns>True if this instance holds the lease; false if another owner holds it.</returns>
@@ -143,7 +149,8 @@ public sealed class FirecloudLease : Lease, IDisposable
     {
         var holder = $"{Settings.OwnerName} {RandomNumberGenerator.GetHexString(16, lowercase: true)}";
         var timeouts = Settings.TimeoutSettings;
-        return new LockKey(Settings.LeaseName, Encoding.UTF8.GetBytes(holder), timeouts.HeartbeatTimeout)
+        var name = $"{Settings.LeaseConfig.GetString("key-prefix", DefaultKeyPrefix)}lease/{Settings.LeaseName}";
+        return new LockKey(name, Encoding.UTF8.GetBytes(holder), timeouts.HeartbeatTimeout)
         {
             RenewalInterval = timeouts.HeartbeatInterval,
         };

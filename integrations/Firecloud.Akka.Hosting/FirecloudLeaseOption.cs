@@ -1,5 +1,4 @@
 using Akka.Actor.Setup;
-using Akka.Configuration;
 using Akka.Hosting;
 using Akka.Hosting.Coordination;
 
@@ -10,24 +9,25 @@ namespace Firecloud.Hosting;
 /// brain resolver, cluster singletons and cluster sharding.
 /// </summary>
 /// <remarks>
-/// Those options read only <see cref="ConfigPath"/>. To change a timeout, first pass the instance to <c>WithFirecloud</c> or
-/// <c>WithFirecloudNode</c>. The timeouts apply to all Firecloud leases of the actor system.
+/// Those options read only <see cref="ConfigPath"/>. To change a setting, first pass the instance to <c>WithFirecloud</c> or
+/// <c>WithFirecloudNode</c>. The settings apply to all Firecloud leases of the actor system.
 /// </remarks>
 public sealed class FirecloudLeaseOption : LeaseOptionBase
 {
-    private static readonly string DefaultHocon = new FirecloudLeaseOption().Hocon;
+    internal static readonly string DefaultHocon = new FirecloudLeaseOption().Hocon;
 
     private string _appliedHocon = DefaultHocon;
 
     /// <inheritdoc/>
-    /// <exception cref="InvalidOperationException">A timeout was changed, but was not applied to an actor system.</exception>
+    /// <exception cref="InvalidOperationException">A setting was changed, but was not applied to an actor system.</exception>
     public override string ConfigPath =>
         Hocon == _appliedHocon
             ? FirecloudLease.ConfigPath
             : throw new InvalidOperationException(
-                $"The timeouts of this FirecloudLeaseOption (HeartbeatTimeout = {HeartbeatTimeout}, HeartbeatInterval = "
-                    + $"{HeartbeatInterval}, OperationTimeout = {OperationTimeout}) would have no effect, because Akka's options "
-                    + "only select a lease. First pass the same instance as 'lease:' to WithFirecloud or WithFirecloudNode."
+                $"The settings of this FirecloudLeaseOption (HeartbeatTimeout = {HeartbeatTimeout}, HeartbeatInterval = "
+                    + $"{HeartbeatInterval}, OperationTimeout = {OperationTimeout}, KeyPrefix = {KeyPrefix}) would have no "
+                    + "effect, because Akka's options only select a lease. "
+                    + "First pass the same instance as 'lease:' to WithFirecloud or WithFirecloudNode."
             );
 
     /// <inheritdoc/>
@@ -45,12 +45,21 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
     /// <summary>Gets or sets the timeout for acquiring the lease. The default is 5 seconds.</summary>
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
-    internal static Config Default => ConfigurationFactory.ParseString(DefaultHocon);
+    /// <summary>
+    /// Gets or sets the start of every lease's lock name. The default is <c>akka/</c>. Akka.NET clusters that share a store and
+    /// an actor system name need different prefixes. All nodes of one cluster must use the same prefix.
+    /// </summary>
+    public string KeyPrefix
+    {
+        get;
+        set => field = value ?? throw new ArgumentNullException(nameof(value));
+    } = FirecloudLease.DefaultKeyPrefix;
 
     private string Hocon =>
         $$"""
             {{FirecloudLease.ConfigPath}} {
               lease-class = "{{Class.FullName}}, {{Class.Assembly.GetName().Name}}"
+              key-prefix = {{Transport.Settings.Hocon.Quote(KeyPrefix)}}
               heartbeat-timeout = {{HeartbeatTimeout.TotalMilliseconds:0}} ms
               heartbeat-interval = {{HeartbeatInterval.TotalMilliseconds:0}} ms
               lease-operation-timeout = {{OperationTimeout.TotalMilliseconds:0}} ms

@@ -31,11 +31,12 @@ public sealed class SystemClient : IExtension
         if (nodes.Count == 0 && LocalNode.Find(clientSystem) is null)
         {
             throw new ConfigurationException(
-                $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."
+                $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to "
+                    + $"WithFirecloud, list them in {Section}.nodes, or run a node with WithFirecloudNode."
             );
         }
-        var secret = reader.ReadString("secret");
         var options = setup.Get<OptionsSetup>().GetOrElse(null!)?.Options ?? new FirecloudClientOptions();
+        var secret = options.Secret ?? reader.ReadString("secret");
         var services = setup.Get<DependencyResolverSetup>().GetOrElse(null!)?.DependencyResolver;
         options = options with
         {
