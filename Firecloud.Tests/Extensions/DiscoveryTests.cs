@@ -3,9 +3,11 @@ using System.Diagnostics;
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Cluster.Hosting;
+using Akka.Configuration;
 using Akka.Discovery;
 using Akka.Hosting;
 using Akka.Management;
+using Akka.Management.Cluster.Bootstrap;
 using Akka.Remote.Hosting;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
@@ -127,6 +129,42 @@ public sealed class DiscoveryTests : IAsyncLifetime
         await UntilAsync(() => CountUp(node) == 2);
     }
 
+    [Fact]
+    public async Task Bootstrap_forms_a_cluster_when_a_setup_names_the_service()
+    {
+        var setup = new ClusterBootstrapSetup
+        {
+            ContactPointDiscovery = new() { ServiceName = "a", ServiceNamespace = "b" },
+        };
+        var node = await StartAsync(_ports[0], akka => akka.AddSetup(setup).WithFirecloudBootstrap());
+        await UntilAsync(() => CountUp(node) == 1);
+    }
+
+    [Fact]
+    public async Task Bootstrap_joins_a_registered_member_that_keeps_another_discovery_method()
+    {
+        var member = await StartAsync(_ports[1], akka =>
+            akka.AddHocon("akka.discovery.method = config", HoconAddMode.Prepend)
+                .WithClusterBootstrap(serviceName: "shop", autoStart: false)
+                .WithFirecloudDiscovery(isDefaultPlugin: false)
+        );
+        Assert.Equal("config", member.Settings.Config.GetString("akka.discovery.method"));
+        await ManagementEndpoint.StartAsync(member);
+        await AkkaCluster.Get(member).JoinAsync(AkkaCluster.Get(member).SelfAddress);
+        await UntilAsync(async () => await Registration.ReadAllAsync(_store.Client, "shop") is [{ Value.IsMember: true }]);
+
+        var node = await StartAsync(_ports[0]);
+        await UntilAsync(() => CountUp(node) == 2);
+    }
+
+    [Theory, InlineData("AkkaManagementProvider"), InlineData("ClusterBootstrapProvider")]
+    public void Bootstrap_names_the_remedy_when_Akka_Management_also_starts_itself(string provider)
+    {
+        var config = ConfigurationFactory.ParseString($"akka.extensions = [{provider}]");
+        var error = Assert.Throws<ConfigurationException>(() => ManagementEndpoint.ValidateAutoStart(config));
+        Assert.Contains("autoStart: false", error.Message, StringComparison.Ordinal);
+    }
+
     private static int CountUp(ActorSystem node) => AkkaCluster.Get(node).State.Members.Count(m => m.Status == MemberStatus.Up);
 
     private static async Task<IEnumerable<int>> LookUpAsync(ActorSystem node) =>
@@ -146,17 +184,24 @@ public sealed class DiscoveryTests : IAsyncLifetime
     private Registrar Register(string node, int port, TimeSpan lease) =>
         new(_store.Client, "shop", new Registration(node, "127.0.0.1", port, lease));
 
-    private async Task<ActorSystem> StartAsync(int port, TimeSpan? lease = null, string settings = "")
+    private Task<ActorSystem> StartAsync(int port, TimeSpan? lease = null, string settings = "") =>
+        StartAsync(port, akka => akka.WithFirecloudBootstrap("shop", lease), settings);
+
+    private async Task<ActorSystem> StartAsync(
+        int port,
+        Func<AkkaConfigurationBuilder, AkkaConfigurationBuilder> configure,
+        string settings = ""
+    )
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         builder.Services.AddSingleton<ILoggerProvider>(_ => new QueueLogger(_log));
         builder.Services.AddAkka("app", akka =>
-            akka.ConfigureLoggers(loggers => loggers.ClearLoggers().AddLoggerFactory())
+            configure(akka)
+                .ConfigureLoggers(loggers => loggers.ClearLoggers().AddLoggerFactory())
                 .WithRemoting("127.0.0.1", 0)
                 .WithClustering()
                 .WithAkkaManagement("127.0.0.1", port)
                 .WithFirecloud(_store.ConnectionString)
-                .WithFirecloudBootstrap("shop", lease)
                 .AddHocon($"{Settings}\n{settings}", HoconAddMode.Prepend)
         );
         var host = builder.Build();

@@ -42,11 +42,16 @@ public static class FirecloudDiscovery
     /// <param name="leaseDuration">
     /// How long the registration of a crashed node remains, from 100 ms to 1 hour. The default is 15 seconds.
     /// </param>
+    /// <param name="isDefaultPlugin">
+    /// If false, the node registers, but the cluster bootstrap keeps its discovery method. This is the first step in replacing
+    /// the method of a running cluster.
+    /// </param>
     /// <exception cref="ArgumentException">The service name is empty.</exception>
     public static AkkaConfigurationBuilder WithFirecloudDiscovery(
         this AkkaConfigurationBuilder builder,
         string? serviceName = null,
-        TimeSpan? leaseDuration = null
+        TimeSpan? leaseDuration = null,
+        bool isDefaultPlugin = true
     )
     {
         ArgumentNullException.ThrowIfNull(builder);
@@ -60,8 +65,9 @@ public static class FirecloudDiscovery
         }
         if (leaseDuration is { } lease)
             builder.AddHocon($"{LeaseSetting} = {lease.TotalMilliseconds:0} ms", HoconAddMode.Prepend);
+        if (isDefaultPlugin)
+            builder.AddHocon(AkkaOverrides, HoconAddMode.Prepend);
         return builder
-            .AddHocon(AkkaOverrides, HoconAddMode.Prepend)
             .AddHocon(Defaults, HoconAddMode.Append)
             .AddHocon(DiscoveryProvider.DefaultConfiguration(), HoconAddMode.Append)
             // A node that still has seed nodes never performs a lookup, but nodes without seed nodes must find it.
@@ -90,6 +96,7 @@ public static class FirecloudDiscovery
             .WithActors(
                 async (system, _) =>
                 {
+                    ManagementEndpoint.ValidateAutoStart(system.Settings.Config);
                     // A startup task would run too late for an application that waits for the cluster while it starts actors.
                     LocalRegistration.Get(system);
                     await ManagementEndpoint.StartAsync(system).ConfigureAwait(false);

@@ -3,6 +3,7 @@ using Akka;
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Configuration;
+using Akka.Hosting;
 using Akka.Management.Cluster.Bootstrap;
 using Akka.Management.Dsl;
 
@@ -22,8 +23,7 @@ internal sealed class LocalRegistration : IExtension
         var config = system.Settings.Config.WithFallback(FirecloudDiscovery.DefaultConfiguration);
         var node = RegistrationActor.NodeName(Cluster.Get(system).SelfUniqueAddress);
         var self = Describe(node, http.Hostname, http.Port, config.GetTimeSpan(FirecloudDiscovery.LeaseSetting));
-        var service = ClusterBootstrapSettings.Create(config, system.Log).ContactPointDiscovery.EffectiveName(system)!;
-        var registrar = new Registrar(system.Firecloud(), service, self);
+        var registrar = new Registrar(system.Firecloud(), ReadServiceName(system, config), self);
         var props = Props.Create(() => new RegistrationActor(registrar)).WithDeploy(Deploy.Local);
         Actor = system.SystemActorOf(props, "firecloud-discovery");
         // The registration must prevent a second cluster until the node's singletons and shards have stopped.
@@ -52,6 +52,24 @@ internal sealed class LocalRegistration : IExtension
             throw new ConfigurationException($"{FirecloudDiscovery.LeaseSetting} is {lease}, but must be from 100 ms to 1 hour.");
         // The cluster bootstrap recognizes the local node by the host of a URI, which is lowercase and has brackets for IPv6.
         return new Registration(node, new UriBuilder("http", host).Uri.Host, port, lease);
+    }
+
+    // The node must register under the name that the bootstrap looks up, for which a setup overrides the configuration.
+    private static string ReadServiceName(ActorSystem system, Config config)
+    {
+        var setup = system.Settings.Setup.Get<ClusterBootstrapSetup>().GetOrElse(null!)?.ContactPointDiscovery;
+        Override("service-name", setup?.ServiceName);
+        Override("service-namespace", setup?.ServiceNamespace);
+        Override("effective-name", setup?.EffectiveName);
+        return ClusterBootstrapSettings.Create(config, system.Log).ContactPointDiscovery.EffectiveName(system)!;
+
+        void Override(string name, string? value)
+        {
+            if (value is null)
+                return;
+            var setting = $"akka.management.cluster.bootstrap.contact-point-discovery.{name} = {value.ToHocon()}";
+            config = ConfigurationFactory.ParseString(setting).WithFallback(config);
+        }
     }
 
     private sealed class Provider : ExtensionIdProvider<LocalRegistration>

@@ -1,7 +1,10 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Reflection;
 using Akka.Actor;
+using Akka.Configuration;
 using Akka.Http.Dsl;
+using Akka.Management.Cluster.Bootstrap;
 using Akka.Management.Dsl;
 
 namespace Firecloud.Hosting;
@@ -13,16 +16,31 @@ namespace Firecloud.Hosting;
 /// </remarks>
 internal static class ManagementEndpoint
 {
+    private static readonly Type? ConfigType = Type.GetType("Ceen.Httpd.ServerConfig, Ceen.Httpd");
+    private static readonly MethodInfo? Listen = ConfigType
+        ?.Assembly.GetType("Ceen.Httpd.HttpServer")
+        ?.GetMethod("ListenAsync", [typeof(EndPoint), typeof(bool), ConfigType, typeof(CancellationToken)]);
+
     private delegate Task Handler(Stream stream, EndPoint remote, string logId, Func<bool> isConnected);
+
+    /// <summary>Throws if Akka.Management also starts itself, and will terminate the actor system when that fails.</summary>
+    public static void ValidateAutoStart(Config config)
+    {
+        var extensions = string.Join(' ', config.GetStringList("akka.extensions", []));
+        string[] providers = [nameof(AkkaManagementProvider), nameof(ClusterBootstrapProvider)];
+        if (Listen is not null && providers.Any(name => extensions.Contains(name, StringComparison.Ordinal)))
+        {
+            throw new ConfigurationException(
+                "WithFirecloudBootstrap starts Akka.Management, which is also configured to start itself. Pass autoStart: false "
+                    + "to WithAkkaManagement and WithClusterBootstrap, and remove their providers from akka.extensions."
+            );
+        }
+    }
 
     public static async Task StartAsync(ActorSystem system)
     {
         var management = AkkaManagement.Get(system);
-        var configType = Type.GetType("Ceen.Httpd.ServerConfig, Ceen.Httpd");
-        var listen = configType
-            ?.Assembly.GetType("Ceen.Httpd.HttpServer")
-            ?.GetMethod("ListenAsync", [typeof(EndPoint), typeof(bool), configType, typeof(CancellationToken)]);
-        if (listen is null)
+        if (Listen is null)
         {
             await management.Start().ConfigureAwait(false);
             return;
@@ -33,9 +51,9 @@ internal static class ManagementEndpoint
             ip = (await Dns.GetHostAddressesAsync(http.EffectiveBindHostname, AddressFamily.InterNetwork).ConfigureAwait(false))[
                 0
             ];
-        var config = Activator.CreateInstance(configType!);
-        configType!.GetProperty("Router")!.SetValue(config, new AkkaRouter(system, management.Routes()));
-        var bridgeType = listen.DeclaringType!.GetNestedType("InterProcessBridge")!;
+        var config = Activator.CreateInstance(ConfigType!);
+        ConfigType!.GetProperty("Router")!.SetValue(config, new AkkaRouter(system, management.Routes()));
+        var bridgeType = Listen.DeclaringType!.GetNestedType("InterProcessBridge")!;
         var bridge = Activator.CreateInstance(bridgeType, false, config);
         var handler = bridgeType.GetMethod("HandleRequestAsync")!.CreateDelegate<Handler>(bridge);
 
