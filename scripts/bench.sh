@@ -13,6 +13,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   versions COMMIT   compare this build with the build of another commit
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
+  persistence       compare the Akka.Persistence journal with PostgreSQL, and update docs/benchmarks/results.md
 
 Other suites: overload, latency, growth, ranges, scripts, collections, cells, watch, telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Firecloud.Bench.Bulk;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Latency;
+using Firecloud.Bench.Persistence;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
@@ -18,6 +19,7 @@ Suite[] suites =
     RangesBench.Suite,
     ScriptsBench.Suite,
     CollectionsBench.Suite,
+    PersistenceBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
     OverheadBench.Telemetry,

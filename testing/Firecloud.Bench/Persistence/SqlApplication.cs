@@ -1,0 +1,31 @@
+using Akka.Hosting;
+using Akka.Persistence.Sql;
+
+namespace Firecloud.Bench.Persistence;
+
+/// <summary>An application that uses Akka.Persistence.Sql with its default settings.</summary>
+internal sealed class SqlApplication(PostgresServers postgres) : Application(akka => AddPlugin(akka, postgres.ConnectionString))
+{
+    // A read journal would keep polling the database during the following runs.
+    protected override async Task<long> CountTaggedAsync(string tag) =>
+        (long)(await postgres.QueryAsync($"SELECT count(*) FROM tags WHERE tag = '{tag}'"))!;
+
+    // The query planner needs statistics, which autovacuum would collect only after up to a minute.
+    protected override Task OnPreloadedAsync() => postgres.QueryAsync("VACUUM ANALYZE");
+
+    private static void AddPlugin(AkkaConfigurationBuilder akka, string connectionString)
+    {
+        foreach (var store in (string[])["journal", "snapshot-store"])
+        {
+            var hocon = $$"""
+                akka.persistence.{{store}} {
+                  plugin = "akka.persistence.{{store}}.sql"
+                  sql.connection-string = "{{connectionString}}"
+                  sql.provider-name = "{{LinqToDB.ProviderName.PostgreSQL15}}"
+                }
+                """;
+            akka.AddHocon(hocon, HoconAddMode.Prepend);
+        }
+        akka.AddHocon(SqlPersistence.DefaultConfiguration, HoconAddMode.Append);
+    }
+}
