@@ -2,6 +2,7 @@ using System.Text;
 using Firecloud.Client;
 using Firecloud.Persistence;
 using Firecloud.Testing;
+using Microsoft.Extensions.Time.Testing;
 using NSubstitute;
 using Xunit;
 using Body = System.Func<Firecloud.Client.ITransaction, System.Threading.Tasks.Task<Firecloud.Persistence.Head[]>>;
@@ -37,6 +38,31 @@ public sealed class JournalWriterTests : IAsyncLifetime
         await Assert.ThrowsAsync<JournalConflictException>(AppendGroupAsync);
         Assert.Equal(2, _transactions);
         Assert.Equal("1:rival 2:a 3:b 4:c", await ReadTagAsync());
+    }
+
+    [Fact]
+    public async Task Writes_after_a_large_group_wait_for_each_other_until_a_timeout()
+    {
+        var (gate, time) = (new TaskCompletionSource(), new FakeTimeProvider());
+        var client = Intercept(async body =>
+        {
+            await gate.Task;
+            return await _client.TransactAsync(body);
+        });
+        var writer = new JournalWriter(client, Settings) { Time = time };
+        var writes = Task.WhenAll(AppendAsync(writer, "a", 1, "a"), AppendAllAsync(1));
+        gate.SetResult();
+        await writes;
+        await AppendAllAsync(2).WaitAsync(TimeSpan.FromSeconds(30));
+        Assert.Equal(3, _transactions);
+
+        var single = AppendAsync(writer, "a", 2, "a").WaitAsync(TimeSpan.FromSeconds(30));
+        while (await Task.WhenAny(single, Task.Delay(1)) != single)
+            time.Advance(TimeSpan.FromMilliseconds(10));
+        await single;
+
+        Task AppendAllAsync(long sequenceNr) =>
+            Task.WhenAll(Enumerable.Range(0, 16).Select(i => AppendAsync(writer, $"{i}", sequenceNr, "x")));
     }
 
     [Fact]

@@ -6,12 +6,20 @@ namespace Firecloud.Persistence;
 /// <summary>Commits the appends of different entities in shared transactions. This class is thread-safe.</summary>
 internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings settings)
 {
+    private const int MinGroupToLinger = 16;
+    private const int MaxLingerMs = 10;
+
     private static readonly TimeSpan ProbePeriod = TimeSpan.FromMinutes(1);
 
     private readonly PersistenceKeys _keys = settings.Keys;
     private readonly Queue<Pending> _queue = [];
     private bool _isCommitting;
     private long _failedAt;
+
+    // The wait of the next group, which ends early when the queue reaches the length.
+    private (TaskCompletionSource Filled, int QueueLength)? _linger;
+
+    public TimeProvider Time { get; init; } = TimeProvider.System;
 
     /// <summary>Stores events. An entity may have only one append in flight.</summary>
     /// <exception cref="JournalConflictException">The entity's highest sequence number is not the expected one.</exception>
@@ -83,6 +91,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         lock (_queue)
         {
             _queue.Enqueue(pending);
+            if (_queue.Count >= _linger?.QueueLength)
+                _linger.Value.Filled.TrySetResult();
             if (_isCommitting)
                 return pending.Task;
             _isCommitting = true;
@@ -94,7 +104,25 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
     private async Task DrainAsync(FirecloudLimits limits)
     {
         while (TakeGroup(limits) is { Count: > 0 } group)
+        {
+            var startedAt = Time.GetTimestamp();
             await CommitAsync(group);
+            if (_linger?.Filled.Task is not { } filled)
+                continue;
+            var maxWait = TimeSpan.FromMilliseconds(Math.Clamp(Time.GetElapsedTime(startedAt).TotalMilliseconds, 1, MaxLingerMs));
+            await filled.WaitAsync(maxWait, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    // Busy entities write again as soon as they have their results. The first of them would otherwise start a transaction of its
+    // own, for which all others would wait.
+    private void LingerAfter(int groupSize)
+    {
+        lock (_queue)
+        {
+            if (groupSize >= Math.Max(MinGroupToLinger, _queue.Count))
+                _linger = (new(TaskCreationOptions.RunContinuationsAsynchronously), _queue.Count + groupSize);
+        }
     }
 
     private List<Pending> TakeGroup(FirecloudLimits limits)
@@ -105,7 +133,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
             var size = default(WriteSize);
             while (_queue.TryPeek(out var next) && ((size += next.Append.Size).FitsGroup(limits) || group.Count == 0))
                 group.Add(_queue.Dequeue());
-            _isCommitting = group.Count > 0;
+            (_isCommitting, _linger) = (group.Count > 0, null);
         }
         return group;
     }
@@ -116,6 +144,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         {
             var appends = group.ConvertAll(pending => pending.Append);
             var heads = await client.TransactAsync(transaction => WriteAsync(transaction, appends));
+            LingerAfter(group.Count);
             for (var i = 0; i < heads.Length; i++)
                 group[i].SetResult(heads[i]);
         }
