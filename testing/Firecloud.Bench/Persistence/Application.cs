@@ -13,7 +13,6 @@ internal abstract class Application : IAsyncDisposable
 
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(15);
 
-    private readonly Dictionary<string, long> _acknowledged = [];
     private readonly IHost _host;
 
     protected Application(Action<AkkaConfigurationBuilder> addPlugin)
@@ -24,7 +23,10 @@ internal abstract class Application : IAsyncDisposable
     }
 
     /// <summary>Gets the number of events in the journal.</summary>
-    public long Events => _acknowledged.Values.Sum();
+    public long Events => Acknowledged.Values.Sum();
+
+    /// <summary>Gets the number of stored events of each entity.</summary>
+    protected Dictionary<string, long> Acknowledged { get; } = [];
 
     protected ActorSystem System => _host.Services.GetRequiredService<ActorSystem>();
 
@@ -34,13 +36,12 @@ internal abstract class Application : IAsyncDisposable
         return this;
     }
 
-    /// <summary>Gives each entity that does not exist yet the given number of events.</summary>
-    public async Task PreloadAsync(string[] ids, int events)
+    /// <summary>Creates an entity with the given number of events, unless it exists.</summary>
+    public async Task PreloadAsync(string id, int events)
     {
-        if (ids.All(_acknowledged.ContainsKey))
+        if (Acknowledged.ContainsKey(id))
             return;
-        var entities = await Task.WhenAll(ids.Select(StartEntityAsync));
-        await WriteAsync(ids, entities, () => new Entity.Write(EventsPerPreloadWrite, events, long.MaxValue, null));
+        await WriteAsync([id], [await StartEntityAsync(id)], () => new(EventsPerPreloadWrite, events, long.MaxValue, null));
         await OnPreloadedAsync();
     }
 
@@ -79,7 +80,7 @@ internal abstract class Application : IAsyncDisposable
 
     private async Task<IActorRef> StartEntityAsync(string id)
     {
-        var expected = _acknowledged.GetValueOrDefault(id);
+        var expected = Acknowledged.GetValueOrDefault(id);
         var recovered = new TaskCompletionSource<long>(TaskCreationOptions.RunContinuationsAsynchronously);
         var entity = System.ActorOf(Props.Create<Entity>(id, recovered));
         var events = await recovered.Task.WaitAsync(MaxWait);
@@ -99,7 +100,7 @@ internal abstract class Application : IAsyncDisposable
         var counts = await Task.WhenAll(results).WaitAsync(MaxWait);
         foreach (var (id, entity, count) in ids.Zip(entities, counts))
         {
-            _acknowledged[id] = count;
+            Acknowledged[id] = count;
             System.Stop(entity);
         }
         return counts.Sum();

@@ -9,9 +9,12 @@ namespace Firecloud.Bench.Persistence;
 /// <summary>A persistent actor that writes numbered events, and verifies them when it recovers.</summary>
 internal sealed class Entity(string id, TaskCompletionSource<long> recovered) : UntypedPersistentActor
 {
+    /// <summary>The number of characters at the start of an ID on which the content of the events does not depend.</summary>
+    public const int IgnoredIdLength = 16;
+
     private const int EventBytes = 100;
 
-    private readonly int _idHash = id.GetHashCode(StringComparison.Ordinal);
+    private readonly int _idHash = id[IgnoredIdLength..].GetHashCode(StringComparison.Ordinal);
     private TaskCompletionSource<long> _result = recovered;
     private long _events;
 

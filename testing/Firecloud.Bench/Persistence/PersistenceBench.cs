@@ -12,7 +12,7 @@ internal static class PersistenceBench
     public static readonly Suite Suite = new(
         "persistence",
         "Compare the Akka.Persistence journal with Akka.Persistence.Sql on PostgreSQL, and recover among --keys other events.",
-        new Plan(Rounds: 3, Seconds: 2, WarmSeconds: 20) { Keys = 1_000_000 },
+        new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 25) { Keys = 1_000_000 },
         CreateRows
     )
     {
@@ -55,7 +55,7 @@ internal static class PersistenceBench
             ),
             Compare("replay", $"replay {LongHistory:N0} events", async (application, _) =>
             {
-                await application.PreloadAsync([ReplayedId], LongHistory);
+                await application.PreloadAsync(ReplayedId, LongHistory);
                 return LongHistory / (await application.RecoverAsync(ReplayedId)).TotalSeconds;
             }),
             Row.Ratio(
@@ -84,11 +84,15 @@ internal static class PersistenceBench
     }
 
     private static Metric Recover(string title, int otherEvents) =>
-        Metric.Create<Application>(title, OnFirecloud, async (application, time) =>
+        Metric.Create<FirecloudApplication>(title, OnFirecloud, async (application, time) =>
         {
-            await application.PreloadAsync([RecoveredId], ShortHistory);
-            while (application.Events - ShortHistory < otherEvents)
-                await application.PreloadAsync(CreateIds(10), events: 1000);
+            await application.PreloadAsync(RecoveredId, ShortHistory);
+            if (application.Events < ShortHistory + otherEvents)
+            {
+                var original = CreateId();
+                await application.PreloadAsync(original, events: 1000);
+                await application.FillWithCopiesAsync(original, ShortHistory + otherEvents);
+            }
             var times = new List<double>();
             for (var clock = Stopwatch.StartNew(); clock.Elapsed < time; )
                 times.Add((await application.RecoverAsync(RecoveredId)).TotalMilliseconds);
