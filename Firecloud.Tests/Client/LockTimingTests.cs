@@ -114,12 +114,24 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task AkkaLease_acquire_outlasts_an_outage_that_is_shorter_than_its_operation_timeout()
+    {
+        using var lease = CreateLease();
+        var acquiring = lease.Acquire();
+        await _node.RespondAsync(NoQuorum, 1);
+        await _node.RespondAsync(Unknown, 1);
+        await _node.RespondAsync(NoQuorum, 1);
+        await _node.RespondAsync(Applied());
+        Assert.True(await acquiring);
+    }
+
+    [Fact]
     public async Task AkkaLease_release_deletes_the_lock_key_after_an_acquire_with_an_unknown_outcome()
     {
         using var lease = CreateLease();
         var acquiring = lease.Acquire();
         var first = await _node.RespondAsync(Unknown);
-        await _node.RespondAsync(NoQuorum);
+        await _node.RespondAsync(NoQuorum, 5);
         await Assert.ThrowsAsync<LeaseTimeoutException>(() => acquiring);
 
         Assert.True(await lease.Release());

@@ -72,7 +72,8 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
     [Fact]
     public async Task Lease_acquisition_times_out_and_reports_the_address_when_no_node_is_reachable()
     {
-        using var host = await StartAsync("nowhere", b => b.WithFirecloud(["127.0.0.1:1"], lease: LeaseOptions));
+        var lease = new FirecloudLeaseOption { OperationTimeout = TimeSpan.FromSeconds(1) };
+        using var host = await StartAsync("nowhere", b => b.WithFirecloud(["127.0.0.1:1"], lease: lease));
         var stopwatch = System.Diagnostics.Stopwatch.StartNew();
         var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => GetLease(host, "a").Acquire());
         Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));

@@ -28,6 +28,8 @@ public sealed class FirecloudLease : Lease, IDisposable
 
     internal const string DefaultKeyPrefix = "akka/";
 
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
+
     private readonly FirecloudClient _client;
     private readonly SemaphoreSlim _operationLock = new(1);
 
@@ -75,9 +77,7 @@ public sealed class FirecloudLease : Lease, IDisposable
             if (CheckLease())
                 return true;
             var key = _pendingKey ??= CreateLockKey();
-            var result = key.GetOverallResult(
-                await key.TryAcquireAsync(_client.Operations, requestTimeout, CancellationToken.None).ConfigureAwait(false)
-            );
+            var result = key.GetOverallResult(await RetryAcquireAsync(key, requestTimeout).ConfigureAwait(false));
             var heldLock = result switch
             {
                 Refused<FirecloudLock?> refused => throw new LeaseTimeoutException($"{Settings.LeaseName}: {refused.Message}"),
@@ -143,6 +143,23 @@ public sealed class FirecloudLease : Lease, IDisposable
         // The semaphore is deliberately not disposed, because calls in flight still use it and it holds no wait handle.
         Interlocked.Exchange(ref _isDisposed, true);
         Volatile.Read(ref _heldLock)?.Abandon();
+    }
+
+    // The split brain resolver downs its own side after one failed call, so a brief outage must not end the call.
+    private async Task<FirecloudResult<FirecloudLock?>> RetryAcquireAsync(LockKey key, TimeSpan requestTimeout)
+    {
+        var (store, budget) = (_client.Operations, 2 * requestTimeout);
+        var startedAt = store.Time.GetTimestamp();
+        while (true)
+        {
+            var result = await key.TryAcquireAsync(store, requestTimeout, CancellationToken.None).ConfigureAwait(false);
+            requestTimeout = (budget - store.Time.GetElapsedTime(startedAt) - RetryDelay) / 2;
+            var isPermanent =
+                result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };
+            if (result.IsDone || isPermanent || requestTimeout < RetryDelay || !store.IsOpen)
+                return result;
+            await Task.Delay(RetryDelay).ConfigureAwait(false);
+        }
     }
 
     private LockKey CreateLockKey()
