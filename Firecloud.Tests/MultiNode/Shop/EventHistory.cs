@@ -18,7 +18,7 @@ internal sealed record TaggedEvent(long Offset, JournalEvent Event);
 /// <param name="UsedSnapshot">Whether the recovery loaded a snapshot.</param>
 internal sealed record EntityRecovery(string Entity, long Acknowledged, ItemAdded[] State, bool UsedSnapshot = false);
 
-/// <summary>Records what the entities on all nodes observe, and checks it against the journal. The class is thread-safe.</summary>
+/// <summary>Records what all entities observe, and checks it against the journal. The class is thread-safe.</summary>
 internal sealed class EventHistory
 {
     public ConcurrentQueue<(int Node, JournalEvent Event)> Acknowledged { get; } = [];
