@@ -46,7 +46,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         if (_registrar.ReplacedBy is { } other)
         {
             _log.Error(
-                "The registration of this node expired, and service {0} now runs in another cluster, which includes {1}. "
+                "F406 The registration of this node expired, and service {0} now runs in another cluster, which includes {1}. "
                     + "This node is downing itself. Restart it to join that cluster.",
                 _registrar.Service,
                 other
@@ -63,7 +63,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         if (!isClaimed && !_isFailing)
         {
             _log.Info(
-                "Service {0} has a registered member. This node waits until that member responds or its registration expires.",
+                "F405 Service {0} has a registered member. This node waits until that member responds or its registration expires.",
                 _registrar.Service
             );
         }
@@ -82,13 +82,17 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         {
             await operation().ConfigureAwait(true);
             if (_isFailing)
-                _log.Info("The registration for service {0} in Firecloud is up to date again.", _registrar.Service);
+                _log.Info("F404 The registration for service {0} in Firecloud is up to date again.", _registrar.Service);
             _isFailing = false;
         }
         catch (Exception e)
         {
             if (!_isFailing)
-                _log.Warning("Cannot update the registration for service {0} in Firecloud: {1}", _registrar.Service, e.Message);
+                _log.Warning(
+                    "F403 Cannot update the registration for service {0} in Firecloud: {1}",
+                    _registrar.Service,
+                    e.Message
+                );
             (_isFailing, _isProbing) = (true, false);
         }
     }

@@ -91,7 +91,7 @@ internal sealed class EmbeddedNode : IExtension
         if (_isStopping)
             return;
         application.Log.Error(
-            "The embedded Firecloud node has stopped, so the application is shutting down. The log category Firecloud.Node "
+            "F401 The embedded Firecloud node has stopped, so the application is shutting down. The log category Firecloud.Node "
                 + "contains the cause."
         );
         _ = _applicationShutdown.Run(_nodeShutdown.ShutdownReason ?? CoordinatedShutdown.UnknownReason.Instance);

@@ -39,7 +39,7 @@ internal static class QuorumGuard
             if (attempt == 0)
             {
                 node.System.Log.Warning(
-                    "Akka.Cluster has downed the application. The node keeps running until the other members have a quorum "
+                    "F402 Akka.Cluster has downed the application. The node keeps running until the other members have a quorum "
                         + "without it, for at most {0} (akka.firecloud.max-downed-delay).",
                     maxDelay
                 );

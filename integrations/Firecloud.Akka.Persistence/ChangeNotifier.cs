@@ -53,7 +53,12 @@ internal sealed class ChangeNotifier(IFirecloudClient client, string prefix, Tim
             }
             catch (FirecloudException e)
             {
-                log.Warning("The watch of {0} failed, so live queries poll every {1}. {2}", prefix, refreshInterval, e.Message);
+                log.Warning(
+                    "F407 The watch of {0} failed, so live queries poll every {1}. {2}",
+                    prefix,
+                    refreshInterval,
+                    e.Message
+                );
             }
             catch (ObjectDisposedException)
             {
