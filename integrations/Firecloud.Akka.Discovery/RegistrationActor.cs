@@ -63,7 +63,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         if (!isClaimed && !_isFailing)
         {
             _log.Info(
-                "F405 Service {0} has a registered member. This node waits until that member responds or its registration expires.",
+                "F405 Service {0} has a registered member. This node waits until it responds or its registration expires.",
                 _registrar.Service
             );
         }

@@ -50,7 +50,8 @@ internal sealed class EntitySnapshots(
             if (chunks.Count > 1)
             {
                 throw new InvalidOperationException(
-                    $"Snapshot {sequenceNr} was not saved, because another node changed the snapshots at {guardKey} meanwhile. Run only one actor for each persistence ID."
+                    $"Snapshot {sequenceNr} was not saved, because another node changed the snapshots at {guardKey} meanwhile. "
+                        + "Run only one actor for each persistence ID."
                 );
             }
         }
@@ -72,7 +73,8 @@ internal sealed class EntitySnapshots(
             if (!await HaveRootsChangedAsync())
             {
                 throw new InvalidDataException(
-                    $"The snapshot {RootKey(sequenceNr)} lacks a chunk. Restore a backup, or delete the key to recover without this snapshot."
+                    $"The snapshot {RootKey(sequenceNr)} lacks a chunk. "
+                        + "Restore a backup, or delete the key to recover without this snapshot."
                 );
             }
 
