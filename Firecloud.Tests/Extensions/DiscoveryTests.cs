@@ -194,7 +194,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     )
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        builder.Services.AddSingleton<ILoggerProvider>(_ => new QueueLogger(_log));
+        builder.Services.AddSingleton<ILoggerProvider>(_ => new CallbackLogProvider(_log.Enqueue));
         builder.Services.AddAkka("app", akka =>
             configure(akka)
                 .ConfigureLoggers(loggers => loggers.ClearLoggers().AddLoggerFactory())
@@ -208,25 +208,5 @@ public sealed class DiscoveryTests : IAsyncLifetime
         _hosts.Add(host);
         await Task.Run(() => host.StartAsync());
         return host.Services.GetRequiredService<ActorSystem>();
-    }
-
-    private sealed class QueueLogger(ConcurrentQueue<string> lines) : ILoggerProvider, ILogger
-    {
-        public ILogger CreateLogger(string categoryName) => this;
-
-        public IDisposable? BeginScope<T>(T state)
-            where T : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<T>(
-            LogLevel logLevel,
-            EventId eventId,
-            T state,
-            Exception? exception,
-            Func<T, Exception?, string> formatter
-        ) => lines.Enqueue($"{formatter(state, exception)} {exception?.GetBaseException().Message}");
-
-        public void Dispose() { }
     }
 }

@@ -14,7 +14,6 @@ using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using Xunit;
 
 namespace Firecloud.Tests.Extensions;
@@ -191,7 +190,7 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
     private async Task<ActorSystem> StartAsync(Action<AkkaConfigurationBuilder> configure)
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        builder.Logging.AddProvider(new NodeLogProvider(_nodeLog));
+        builder.Logging.AddProvider(new CallbackLogProvider(_nodeLog.Enqueue, "Firecloud.Node"));
         builder.Services.AddAkka("app", akka => configure(akka.AddHocon("akka.loglevel = ERROR", HoconAddMode.Prepend)));
         var host = builder.Build();
         var system = host.Services.GetRequiredService<ActorSystem>();
@@ -203,25 +202,5 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
     private sealed class Echo : UntypedActor
     {
         protected override void OnReceive(object message) => Sender.Tell(message);
-    }
-
-    private sealed class NodeLogProvider(ConcurrentQueue<string> lines) : ILoggerProvider, ILogger
-    {
-        public ILogger CreateLogger(string categoryName) => categoryName == "Firecloud.Node" ? this : NullLogger.Instance;
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(
-            LogLevel logLevel,
-            EventId eventId,
-            TState state,
-            Exception? exception,
-            Func<TState, Exception?, string> formatter
-        ) => lines.Enqueue(formatter(state, exception));
-
-        public void Dispose() { }
     }
 }

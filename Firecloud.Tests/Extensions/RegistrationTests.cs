@@ -16,7 +16,6 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Options;
 using Xunit;
 
@@ -55,8 +54,12 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
     [InlineData(false)]
     public async Task Registered_client_has_both_service_types_and_logs_to_the_application(bool useAkka)
     {
-        var (node, log) = (fixture.Cluster.GetEndpoint(0), new ClientLogProvider());
-        _builder.Services.AddSingleton<ILoggerProvider>(_ => log);
+        var node = fixture.Cluster.GetEndpoint(0);
+        var firstLine = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _builder.Services.AddSingleton<ILoggerProvider>(_ => new CallbackLogProvider(
+            line => firstLine.TrySetResult(line),
+            "Firecloud.Client"
+        ));
         if (useAkka)
             _builder.Services.AddAkka("app", akka => akka.WithFirecloud([node])).AddFirecloudFromActorSystem();
         else
@@ -66,7 +69,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         var client = host.Services.GetRequiredService<IFirecloudClient>();
         Assert.Same(client, host.Services.GetRequiredService<FirecloudClient>());
         await client.PutAsync("logged", "v");
-        Assert.StartsWith("Connected to", await log.First.Task.WaitAsync(TimeSpan.FromSeconds(20)), StringComparison.Ordinal);
+        Assert.StartsWith("Connected to", await firstLine.Task.WaitAsync(TimeSpan.FromSeconds(20)), StringComparison.Ordinal);
         await host.StopAsync();
     }
 
@@ -187,28 +190,5 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         var error = Assert.Throws<FirecloudRefusedException>(() => akka.WithFirecloud($"a:1,secret={secret}"));
         Assert.Matches("^The client's secret.*firecloud client-secret", error.Message);
         Assert.DoesNotMatch("akka|new-secret", error.Message);
-    }
-
-    // Records the first message of the client's log category.
-    private sealed class ClientLogProvider : ILoggerProvider, ILogger
-    {
-        public TaskCompletionSource<string> First { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
-
-        public ILogger CreateLogger(string categoryName) => categoryName == "Firecloud.Client" ? this : NullLogger.Instance;
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(
-            LogLevel logLevel,
-            EventId eventId,
-            TState state,
-            Exception? exception,
-            Func<TState, Exception?, string> formatter
-        ) => First.TrySetResult(formatter(state, exception));
-
-        public void Dispose() { }
     }
 }
