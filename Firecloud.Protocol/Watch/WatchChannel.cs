@@ -61,6 +61,12 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     /// </summary>
     public bool HasStartedWatchers { get; set; }
 
+    /// <summary>
+    /// Gets or sets the members whose logs were incomplete for a watcher before it resumed on this channel. They do not count
+    /// toward the channel's watch quorum, even if this node has missed none of their entries.
+    /// </summary>
+    public MemberSet ExcludedMembers { get; set; }
+
     /// <summary>Gets a value indicating whether the channel has no pending requests.</summary>
     public bool IsUnused => Waiting.Count + PendingStarts.Count == 0;
 
@@ -94,7 +100,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         Id = newId;
         _states.Reset(_states.Next);
         _positionByKey.Clear();
-        (Bytes, HasStartedWatchers) = (0, false);
+        (Bytes, HasStartedWatchers, ExcludedMembers) = (0, false, MemberSet.Empty);
     }
 
     /// <summary>Publishes the new state of a key, replacing any earlier buffered state of that key.</summary>

@@ -244,12 +244,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // missed. A member's log is incomplete if the member restarted after the watchers started.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
+        var tailed = WatchQuorumMembers & responding;
         var suspension = _configuration.Placement.SuspensionReason;
         var hasNoQuorum = nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding);
         // A single key can be unreadable, because a transaction of an unavailable cell has locked it.
         var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
+            if (CanContinueWithoutGap(tailed) && !CanContinueWithoutGap(tailed - channel.ExcludedMembers))
+                Restart(channel, nowMs);
             if (suspension is not null)
                 _channels.RejectAll(channel, suspension);
             else if (hasNoQuorum || (areReadsFailing && _reader.MayHavePendingKey(channel)))
@@ -361,7 +364,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             else
             {
                 if (!(responses ??= []).TryGetValue(request.After, out var response))
-                    responses[request.After] = response = channel.CreateResponse(request.After, CreateToken());
+                    responses[request.After] = response = channel.CreateResponse(request.After, CreateToken(channel));
                 _channels.Reply(watcher, response);
             }
         }
@@ -389,10 +392,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 continue;
             channel.HasStartedWatchers = true;
             channel.PendingStarts.Remove(start);
-            var missed = start.Token is null ? null : FindMissedKeys(channel, start, responded & WatchQuorumMembers);
+            var missed = start.Token is null ? null : Resume(channel, start, responded);
             _channels.Reply(
                 start.Watcher,
-                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, [])
+                new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, missed, [])
                 {
                     Fingerprint = channel.Fingerprint,
                 }
@@ -402,7 +405,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the keys in the change logs of a quorum with the keys published since the watch request arrived.
-    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, MemberSet responded)
+    private List<Key>? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
         var (covered, keys) = (
             MemberSet.Empty,
@@ -413,7 +416,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // Tell the watcher to read these keys itself, because this node's reads of them are still pending. Such a read may have
         // started before the watch request, so its result may be older than a value that the watcher has already seen.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
-        foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
+        var counted = WatchQuorumMembers - channel.ExcludedMembers;
+        foreach (var position in start.Token!.Positions.Where(p => counted.Contains(p.Member)))
         {
             var feed = _feeds[position.Member];
             if (!_rules.Watches.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
@@ -425,7 +429,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                     keys.Add(change.Key);
             }
         }
-        return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MaxMissedKeyBytes ? [.. keys] : null;
+        if (!Votes.IsQuorum(covered & responded) || keys.Sum(k => k.Length + 20L) > MaxMissedKeyBytes)
+            return null;
+        channel.ExcludedMembers = MembersWhere(_ => true) - covered;
+        return [.. keys];
     }
 
     private void RejectWatchers(WatchChannel channel, MemberSet responding) =>
@@ -434,12 +441,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             $"This node cannot track changes, because too few members are responding or its reads are failing. The responding members have {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required). Use another node."
         );
 
-    private WatchToken CreateToken()
+    private WatchToken CreateToken(WatchChannel channel)
     {
         var positions = new List<LogPosition>();
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
-            if (_feeds[i] is { CountsTowardsQuorum: true } feed)
+            if (_feeds[i] is { CountsTowardsQuorum: true } feed && !channel.ExcludedMembers.Contains(i))
                 positions.Add(new LogPosition(i, feed.LogId, feed.FirstUnsettledPosition));
         }
         return new WatchToken(positions);

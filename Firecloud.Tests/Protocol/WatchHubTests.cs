@@ -274,5 +274,20 @@ public sealed class WatchHubTests
         Assert.Equal([Key], bench.TakeResponse()!.Missed);
     }
 
+    [Fact]
+    public void Resumed_watch_does_not_count_a_member_that_its_token_lacks()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var token = new WatchToken([.. bench.StartWatch().Token!.Positions.Where(p => p.Member < 2)]);
+        var resumed = bench.Send(new WatchRequest([], 0, 0, token))!;
+        Assert.Empty(resumed.Missed!);
+        Assert.Equal(token.Positions, resumed.Token!.Positions);
+
+        bench.NowMs += 1000;
+        bench.RespondWithChanges(1, log: 101, after: 0, ageMs: 10);
+
+        Assert.True(bench.SendNext(resumed) is { IsNewChannel: true, Missed: null });
+    }
+
     private static RecordVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
 }
