@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Logs;
@@ -22,12 +23,43 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     /// <exception cref="MalformedBytesException">The tree is corrupt, or garbage collection has deleted a page.</exception>
     public async IAsyncEnumerable<BackupRecord> ReadAsync(BackupRecord record)
     {
-        var (root, chunks) = (TreeRoot.Decode(record.ValueKind, record.Value), new Chunks(record));
+        var root = TreeRoot.Decode(record.ValueKind, record.Value);
+        var chunks = new Chunks(record, TreeRoot.GetCount(record.Value));
         await foreach (var leaf in ReadLeavesAsync(record, root.Id, root.Indexes[0]).ConfigureAwait(false))
         {
             foreach (var chunk in chunks.Add(leaf))
                 yield return chunk;
         }
+    }
+
+    /// <summary>Enumerates the elements on the intact pages of a key's tree as the chunks of a smaller collection.</summary>
+    /// <param name="key">The key, which must not be written meanwhile.</param>
+    /// <param name="onCounted">Receives the number of intact elements and the number that the root states.</param>
+    public async IAsyncEnumerable<BackupRecord> SalvageAsync(Key key, Action<long, long> onCounted)
+    {
+        if (await GetAsync(key).ConfigureAwait(false) is not { IsRoot: true } record)
+            throw Refuse("is not a list or a large collection. Export it with --prefix.");
+        var (root, intact) = (TreeRoot.Decode(record.ValueKind, record.Value), 0L);
+        var leaves = ReadLeavesAsync(record, root.Id, root.Indexes[0], skipsDefects: true);
+        await foreach (var leaf in leaves.ConfigureAwait(false))
+            intact += leaf.Count;
+        await CheckUnchangedAsync().ConfigureAwait(false);
+        if (intact == 0)
+            throw Refuse("has no intact element. Delete it, or restore it from a backup.");
+        var chunks = new Chunks(record, intact);
+        await foreach (var chunk in leaves.SelectMany(chunks.Add).ConfigureAwait(false))
+            yield return chunk;
+        await CheckUnchangedAsync().ConfigureAwait(false);
+        onCounted(intact, TreeRoot.GetCount(record.Value));
+
+        // After a write, garbage collection deletes pages whose elements still exist.
+        async Task CheckUnchangedAsync()
+        {
+            if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)
+                throw Refuse("was written meanwhile. Stop its writers, and try again.");
+        }
+
+        FirecloudRefusedException Refuse(string problem) => new($"The key {Escaping.Word(key.Bytes)} {problem}");
     }
 
     /// <summary>Returns true if all pages of the tree that has the given root exist and are valid.</summary>
@@ -88,9 +120,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
                     );
                     registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], stop).ConfigureAwait(false);
                 }
-                var get = new Phase([(key, Operation.Get with { ReturnsExpiry = true })], AttemptTimeoutMs);
-                await SendAsync(get).ConfigureAwait(false);
-                var latest = BackupRecord.From(key, get.Results[0]);
+                var latest = await GetAsync(key).ConfigureAwait(false);
                 if (latest is not { IsRoot: true })
                     return (latest, null);
                 if (latest.Version == root.Version || attempt == MaxSnapshotAttempts)
@@ -105,12 +135,19 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
     }
 
+    private async Task<BackupRecord?> GetAsync(Key key)
+    {
+        var get = new Phase([(key, Operation.Get with { ReturnsExpiry = true })], AttemptTimeoutMs);
+        await SendAsync(get).ConfigureAwait(false);
+        return BackupRecord.From(key, get.Results[0]);
+    }
+
     private static FirecloudRefusedException CreateError(BackupRecord root, bool isCorrupt) =>
         new(
             $"The collection {Escaping.Word(root.Key)} "
                 + (
                     isCorrupt
-                        ? "is corrupt. Delete the key, or restore it from a backup."
+                        ? $"is corrupt. {CollectionRefusedException.CorruptionRemedy}"
                         : $"changed too fast to be read in {MaxSnapshotAttempts} attempts. Pause its writers, or use the "
                             + "members' secret (--secret-file)."
                 )
@@ -134,9 +171,14 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
     }
 
-    private async IAsyncEnumerable<TreeNode> ReadLeavesAsync(BackupRecord record, UInt128 treeId, TreeChild index)
+    private async IAsyncEnumerable<TreeNode> ReadLeavesAsync(
+        BackupRecord record,
+        UInt128 treeId,
+        TreeChild index,
+        bool skipsDefects = false
+    )
     {
-        var scan = new TreeScan(new Key(record.Key), treeId, index, AttemptTimeoutMs);
+        var scan = new TreeScan(new Key(record.Key), treeId, index, AttemptTimeoutMs) { SkipsDefects = skipsDefects };
         using var phases = scan.Run().GetEnumerator();
         while (true)
         {
@@ -147,7 +189,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
                 break;
             await SendAsync(phases.Current).ConfigureAwait(false);
         }
-        if (scan.Defect is { } defect)
+        if (scan.Defect is { } defect && !skipsDefects)
             throw new MalformedBytesException(defect);
     }
 

@@ -8,7 +8,8 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>Divides the elements of a tree into chunks. Equal collections have equal chunks, whatever their pages.</summary>
 /// <param name="root">The record of the root.</param>
-internal sealed class Chunks(BackupRecord root)
+/// <param name="total">The number of elements that will be added.</param>
+internal sealed class Chunks(BackupRecord root, long total)
 {
     /// <summary>The maximum size of a chunk that has more than one element, in bytes.</summary>
     public const int MaxBytes = 64 << 10;
@@ -19,7 +20,6 @@ internal sealed class Chunks(BackupRecord root)
     private const int MaxElementBytes = 8 << 20;
 
     private readonly ArrayBufferWriter<byte> _elements = new();
-    private readonly long _total = TreeRoot.GetCount(root.Value);
     private long _offset;
     private int _count;
 
@@ -57,7 +57,7 @@ internal sealed class Chunks(BackupRecord root)
                 yield return Take();
             HashValue.WriteField(_elements, name, value);
         }
-        if (_offset + _count == _total)
+        if (_offset + _count == total)
             yield return Take();
     }
 
@@ -79,7 +79,7 @@ internal sealed class Chunks(BackupRecord root)
 
     private BackupRecord Take()
     {
-        var chunk = root with { Value = _elements.WrittenSpan.ToArray(), Offset = _offset, Count = _total };
+        var chunk = root with { Value = _elements.WrittenSpan.ToArray(), Offset = _offset, Count = total };
         _elements.ResetWrittenCount();
         (_offset, _count) = (_offset + _count, 0);
         return chunk;

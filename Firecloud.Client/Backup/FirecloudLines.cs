@@ -97,6 +97,31 @@ public static class FirecloudLines
         }
     }
 
+    /// <summary>Exports the elements of a corrupt collection that can still be read.</summary>
+    /// <returns>The number of those elements, and the number that the collection should have.</returns>
+    internal static async Task<(long Intact, long Total)> SalvageAsync(
+        FirecloudClient client,
+        string key,
+        Stream output,
+        CancellationToken cancellationToken
+    )
+    {
+        var counts = (0L, 0L);
+        var chunks = new ChunkReader(client, cancellationToken).SalvageAsync(new Key(key), (intact, total) =>
+            counts = (intact, total)
+        );
+        try
+        {
+            await WriteAllAsync(client, chunks, output, new ProgressStep("export", null), cancellationToken)
+                .ConfigureAwait(false);
+            return counts;
+        }
+        catch (MalformedBytesException e)
+        {
+            throw new FirecloudRefusedException($"The collection cannot be salvaged. {e.Message} Delete the key.", e);
+        }
+    }
+
     private static async Task<long> WriteAllAsync(
         FirecloudClient client,
         IAsyncEnumerable<BackupRecord> source,

@@ -11,6 +11,8 @@ internal sealed class LongOperationException() : Exception("The operation has ex
 /// <summary>Stops an operation on a tree that exceeds a limit or cannot read a page.</summary>
 internal sealed class CollectionRefusedException(OperationResult result) : Exception(result.Message)
 {
+    public const string CorruptionRemedy = "Save its intact elements with 'firecloud export --salvage', and replace the key.";
+
     private const int MaxQuotedKeyLength = 128;
 
     /// <summary>Creates the refusal of a command that cannot succeed.</summary>
@@ -28,10 +30,7 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
     public Key? AbsentPage { get; private init; }
 
     public static CollectionRefusedException ForCorruption(Key key, string detail, Key? absentPage = null) =>
-        new(key, $"found a corrupt collection. {detail.TrimEnd('.')}", "Delete the key, or restore it from a backup.")
-        {
-            AbsentPage = absentPage,
-        };
+        new(key, $"found a corrupt collection. {detail.TrimEnd('.')}", CorruptionRemedy) { AbsentPage = absentPage };
 
     private static string Quote(Key key) =>
         string.Concat(key.ToString().Take(MaxQuotedKeyLength).Select(c => char.IsControl(c) ? '?' : c));

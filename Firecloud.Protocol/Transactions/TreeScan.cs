@@ -24,10 +24,13 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
     /// <summary>Gets the result of the get whose failure has ended the scan, or null.</summary>
     public OperationResult? Failure { get; private set; }
 
-    /// <summary>Gets the description of the absent or invalid page that has ended the scan, or null.</summary>
+    /// <summary>Gets the description of the last absent or invalid page, or null.</summary>
     public string? Defect { get; private set; }
 
-    private bool HasEnded => Failure is not null || Defect is not null;
+    /// <summary>Gets a value indicating whether the scan continues after an absent or invalid page.</summary>
+    public bool SkipsDefects { get; init; }
+
+    private bool HasEnded => Failure is not null || (Defect is not null && !SkipsDefects);
 
     public IEnumerable<Phase> Run() => Read([index]);
 
@@ -59,9 +62,10 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
         var (nodes, next) = (new List<TreeNode>(children.Length), 0);
         foreach (var child in children)
         {
-            if ((child.Node ?? Decode(child, results[next++])) is not { } node)
+            if ((child.Node ?? Decode(child, results[next++])) is { } node)
+                nodes.Add(node);
+            else if (HasEnded)
                 return [];
-            nodes.Add(node);
         }
         return nodes;
     }

@@ -127,6 +127,24 @@ public sealed class TreeBackupTests : IDisposable
     }
 
     [Fact]
+    public async Task Import_of_the_salvaged_elements_repairs_a_corrupt_tree()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = await ConnectAsync(cluster);
+        await ImportAsync(client, Create("k", ValueKind.List, 40_000));
+        await DeletePageAsync(client, await GetRootAsync(client, "k"));
+        using var lines = new MemoryStream();
+
+        var (intact, total) = await FirecloudLines.SalvageAsync(client, "k", lines, default);
+        lines.Position = 0;
+        await FirecloudLines.ImportAsync(client, lines, ignoreVersions: true);
+
+        Assert.InRange(total - intact, 1, 1000);
+        Assert.Equal(intact, (await ExportAsync(client))[^1].EndOffset);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudLines.SalvageAsync(client, "absent", lines, default));
+    }
+
+    [Fact]
     public async Task Trees_survive_the_recovery_of_every_member_and_a_move_of_their_shards()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], $"{SmallPages}\n{TestCells.FastMoves}", spares: 5);

@@ -5,6 +5,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
@@ -223,13 +224,27 @@ internal static class BackupCommands
         var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
         var command = CreateCommand("export", "Export keys in the JSON Lines format.", nodes, json, file);
         var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix." };
+        var salvage = new Option<string?>("--salvage")
+        {
+            Description = "Export only the intact elements of the corrupt collection that has this key.",
+        };
         command.Options.Add(prefix);
+        command.Options.Add(salvage);
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(prefix) is not null && result.GetResult(salvage) is not null)
+                result.AddError("Specify either --prefix or --salvage.");
+        });
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(file)!;
-                    var keys = await ExportAsync(client, name, parseResult.GetValue(prefix), progress, cancellationToken);
+                    var keys = await ExportAsync(name, output => parseResult.GetValue(salvage) is { } key
+                            ? SalvageAsync(client, key, output, cancellationToken)
+                        : parseResult.GetValue(prefix) is { } start
+                            ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, cancellationToken)
+                        : FirecloudLines.ExportAsync(client, output, progress, cancellationToken));
                     // Print no summary when exporting to standard output, because the summary would be mixed with the exported
                     // data.
                     return () =>
@@ -246,19 +261,22 @@ internal static class BackupCommands
         return command;
     }
 
-    private static async Task<long> ExportAsync(
-        FirecloudClient client,
-        string name,
-        string? prefix,
-        IProgress<BulkProgress>? progress,
-        CancellationToken cancellationToken
-    )
+    private static async Task<long> SalvageAsync(FirecloudClient client, string key, Stream output, CancellationToken stop)
+    {
+        var (intact, total) = await FirecloudLines.SalvageAsync(client, key, output, stop);
+        await Console.Error.WriteLineAsync(
+            $"Salvaged {Printer.FormatCount(intact, "element")} and omitted {Printer.FormatCount(total - intact, "element")}."
+        );
+        return 1;
+    }
+
+    private static async Task<long> ExportAsync(string name, Func<Stream, Task<long>> write)
     {
         if (name == BackupStreams.Name)
         {
             try
             {
-                return await WriteAsync(StandardOutput.Stream);
+                return await write(StandardOutput.Stream);
             }
             catch (IOException e)
             {
@@ -270,14 +288,9 @@ internal static class BackupCommands
             throw PartialFile.AlreadyExistsError(path);
         // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
         using var file = new PartialFile(Path.GetDirectoryName(path)!);
-        var keys = await WriteAsync(file.Stream);
+        var keys = await write(file.Stream);
         file.Complete(path);
         return keys;
-
-        Task<long> WriteAsync(Stream output) =>
-            prefix is null
-                ? FirecloudLines.ExportAsync(client, output, progress, cancellationToken)
-                : FirecloudLines.ExportAsync(client, KeyRange.Prefix(prefix), output, progress, cancellationToken);
     }
 
     private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
@@ -436,7 +449,8 @@ internal static class BackupCommands
         List<string> omissions = summary.Header.IsPartial ? [DescribeMissing(summary.Header)] : [];
         foreach (var key in summary.CorruptKeys)
             omissions.Add(
-                $"The backup lacks {Escaping.Word(key.Bytes)}, which was corrupt in the cluster. Delete or replace it."
+                $"The backup lacks {Escaping.Word(key.Bytes)}, which was corrupt in the cluster. "
+                    + CollectionRefusedException.CorruptionRemedy
             );
         return omissions;
     }
