@@ -8,12 +8,13 @@ cd "$root"
 usage() {
     cat <<'TEXT'
 usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--warm S]
+       scripts/bench.sh publish    run the suites of docs/benchmarks/results.md, and update that page and the README
 
-  results           compare with etcd, Redis and Garnet, and update the README and docs/benchmarks/results.md
+  results           compare with etcd, Redis and Garnet
   versions COMMIT   compare this build with the build of another commit
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
-  persistence       compare the Akka.Persistence journal with PostgreSQL, and update docs/benchmarks/results.md
+  persistence       compare the Akka.Persistence journal with PostgreSQL
 
 Other suites: overload, latency, growth, ranges, scripts, collections, cells, watch, telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
@@ -23,6 +24,15 @@ TEXT
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     ""|-*) usage >&2; exit 2 ;;
+    publish)
+        [[ $# == 1 ]] || { usage >&2; exit 2; }
+        status=0
+        publish() { FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" || { status=$?; [[ $status == 1 ]] || exit "$status"; }; }
+        publish results --rounds 3 --seconds 1 --warm 30
+        publish collections --rounds 5 --seconds 3 --warm 45
+        publish persistence --rounds 5 --seconds 2 --warm 25
+        publish bulk --ttl-seconds 0
+        exit "$status" ;;
 esac
 
 require_sdk

@@ -14,6 +14,7 @@ internal static class BulkBench
     )
     {
         Options = BulkOptions.All,
+        Publish = PageSection.OfResults("bulk").WriteReport,
     };
 
     private static List<Row> CreateRows(BulkOptions options)

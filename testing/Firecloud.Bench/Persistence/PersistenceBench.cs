@@ -16,10 +16,7 @@ internal static class PersistenceBench
         CreateRows
     )
     {
-        Publish = report =>
-            new PageSection("docs/benchmarks/results.md", "persistence").Write(
-                $"{report.ToTable().ToMarkdown()}\n{report.Conditions}\n"
-            ),
+        Publish = PageSection.OfResults("persistence").WriteReport,
     };
 
     private const int Entities = 100;

@@ -9,6 +9,9 @@ internal sealed record PageSection(string Page, string Name)
 {
     private string FullPath => Path.Combine(Command.Root, Page);
 
+    /// <summary>Returns a section of the page of benchmark results.</summary>
+    public static PageSection OfResults(string name) => new("docs/benchmarks/results.md", name);
+
     public string Read()
     {
         var text = File.ReadAllText(FullPath);
@@ -21,6 +24,8 @@ internal sealed record PageSection(string Page, string Name)
         var section = Find(text);
         File.WriteAllText(FullPath, text[..section.Start] + content + text[section.End..]);
     }
+
+    public void WriteReport(Report report) => Write($"{report.ToTable().ToMarkdown()}\n{report.Conditions}\n");
 
     private Range Find(string text)
     {

@@ -61,7 +61,7 @@ internal static class SuiteCommand
         var samples = await new MetricRunner(stores, plan).RunAsync(rows.SelectMany(row => row.Metrics), stop);
         var report = new Report(rows, samples, conditions);
         Console.WriteLine($"\n{report.ToTable().ToText()}\n{report.Summary}\n{conditions}");
-        if (only is null)
+        if (Environment.GetEnvironmentVariable("FIRECLOUD_PUBLISH") == "1") // Set by scripts/bench.sh publish.
             suite.Publish?.Invoke(report);
         return report.HasPassed ? 0 : 1;
     }

@@ -14,7 +14,10 @@ internal static class CollectionsBench
         "Measure a list, a hash and a sorted set with --keys elements, compared with SET and GET.",
         new Plan(Rounds: 5, Seconds: 4, WarmSeconds: 60) { Keys = 1_000_000 },
         plan => CreateRatios(plan.Keys).SelectMany(row => new[] { row, Row.Check(row.Id, row.Measured.Metric[Sample.Failures]) })
-    );
+    )
+    {
+        Publish = PageSection.OfResults("collections").WriteReport,
+    };
 
     private const int ElementsPerCommand = 1000;
     private const double MinHashRatio = 0.08;

@@ -14,7 +14,7 @@ internal static class ResultsBench
 {
     public static readonly Suite Suite = new(
         "results",
-        "Compare Firecloud with etcd, Redis and Garnet. Without --only, update the README and the results page.",
+        "Compare Firecloud with etcd, Redis and Garnet.",
         new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 40) { Keys = PrefixedKeys.BlockSize },
         plan => [.. CreateThroughputRows(), .. CreateMultiKeyRows(plan.Keys), .. CreateResourceRows(plan.Keys)]
     )
@@ -24,8 +24,8 @@ internal static class ResultsBench
     };
 
     public static readonly PageSection ReadmeSummary = new("README.md", "benchmark");
-    public static readonly PageSection PageSummary = new("docs/benchmarks/results.md", "benchmark");
-    public static readonly PageSection PageRatios = PageSummary with { Name = "ratios" };
+    public static readonly PageSection PageSummary = PageSection.OfResults("benchmark");
+    public static readonly PageSection PageRatios = PageSection.OfResults("ratios");
 
     private const int ColdStartPuts = 20_000;
     private const string LaunchTime = "seconds until every node serves";
