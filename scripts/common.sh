@@ -1,4 +1,6 @@
 # Variables and functions that the other scripts share. Load this file with `source`.
+# The scripts must run with the Bash 3.2 and the BSD tools of macOS. Before Bash 4.4, `set -u` rejects an empty array.
+if ((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] < 404)); then set +u; fi
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 source "$root/scripts/config.sh"
 read -r -a servers <<< "${FIRECLOUD_SERVERS//,/ }"
@@ -25,6 +27,9 @@ fail() {
     printf '%s: %s\n' "$(basename "$0")" "$*" >&2
     exit 1
 }
+
+# Prints the absolute form of a path, which does not need to exist.
+absolute_path() { if [[ "$1" == /* ]]; then print_line "$1"; else print_line "$PWD/$1"; fi; }
 
 require_sdk() {
     if ! command -v dotnet > /dev/null; then
@@ -101,7 +106,7 @@ build_of_commit() {
 }
 
 newer_sources() {
-    find "$root"/Firecloud.{Protocol,Transport,Storage,Actors,Client,Server,Host} "$root"/*.props "$root/global.json" \
+    find "$root"/Firecloud.{Protocol,Transport,Storage,Actors,Client,Server,Host} "$root/hocon" "$root"/*.props "$root/global.json" \
         \( -name bin -o -name obj \) -prune -o -type f -newer "$1" -print | head -n 1
 }
 
@@ -122,7 +127,7 @@ index_of() {
 is_local_server() {
     local host="${servers[$1]%:*}"
     [[ "${FIRECLOUD_HERE:-}" == "$1" || "$host" == localhost || "$host" == 127.* || "$host" == "$(hostname)" ]] && return
-    [[ " $(hostname -I 2> /dev/null || true) " == *" $host "* ]]
+    [[ " $(hostname -I 2> /dev/null || ifconfig 2> /dev/null | awk '$1 == "inet" { printf "%s ", $2 }') " == *" $host "* ]]
 }
 
 # run_remote INDEX COMMAND... runs a script on the server's machine over ssh. The script runs in FIRECLOUD_REMOTE_FOLDER with the same
@@ -148,7 +153,7 @@ pid_of() {
     if [[ -d /proc/self ]]; then
         command="$(tr '\0' ' ' 2> /dev/null < "/proc/$pid/cmdline" || true)"
     else
-        command="$(ps -o command= -p "$pid" 2> /dev/null || true)"
+        command="$(ps -ww -o command= -p "$pid" 2> /dev/null || true)"
     fi
     [[ "$command" != *"Firecloud.Host.dll serve --config $(config_file "$1")"* ]] || print_line "$pid"
 }

@@ -34,8 +34,9 @@ done
 
 passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
+children_of() { cat /proc/"$1"/task/*/children 2> /dev/null || pgrep -P "$1"; }
 # Background jobs ignore Ctrl-C, so the script stops their commands when it exits.
-trap 'for job in $(jobs -pr); do kill $(cat /proc/$job/task/*/children) 2> /dev/null || true; done; rm -rf "$results"' EXIT
+trap 'for job in $(jobs -pr); do kill $(children_of "$job") 2> /dev/null || true; done; rm -rf "$results"' EXIT
 
 step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
 
@@ -134,14 +135,14 @@ check_formatting() {
     fi
 }
 
-counter() { sed -n "s/.*<Counters [^>]*\b$1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
+counter() { sed -n "s/.*<Counters[^>]* $1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
 
 # Prints the reason and the name of each skipped test in a TRX file, separated by a tab.
 skipped_tests() {
     sed -n '/<UnitTestResult .*outcome="NotExecuted"/,/<\/UnitTestResult>/ {
         /<UnitTestResult / { s/.*testName="\([^"]*\)".*/\1/; s/&quot;/"/g; h; }
-        /<Message>/ { s/.*<Message>//; s/<\/Message>.*//; G; s/\n/\t/; p; }
-    }' "$1"
+        /<Message>/ { s/.*<Message>//; s/<\/Message>.*//; G; p; }
+    }' "$1" | paste - -
 }
 
 # run_tests NAME PROJECT FILTER [PREFIX...] runs tests and stores their results under NAME. PREFIX wraps the command.
