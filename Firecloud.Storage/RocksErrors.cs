@@ -8,13 +8,17 @@ namespace Firecloud.Storage;
 /// </summary>
 internal static class RocksErrors
 {
+    // The texts of Unix and of Windows.
+    private static readonly string[] AccessErrors = ["Permission denied", "Access is denied", "used by another process"];
+    private static readonly string[] LockErrors = ["lock hold by", "While lock file", "Failed to create lock file"];
+
     /// <summary>
     /// Returns true if the error means that data is corrupt or files are missing, in which case the store is considered lost.
     /// </summary>
     /// <param name="message">The RocksDB error message, which starts with the kind of error.</param>
     public static bool IsCorruption(string message)
     {
-        if (message.Contains("Permission denied", StringComparison.Ordinal) || IsNewerFormat(message))
+        if (AccessErrors.Any(message.Contains) || IsNewerFormat(message))
             return false;
         return message.StartsWith("Corruption", StringComparison.Ordinal)
             || (
@@ -39,10 +43,7 @@ internal static class RocksErrors
 
     public static Exception FromOpenError(string directory, Exception e)
     {
-        if (
-            e.Message.Contains("lock hold by", StringComparison.Ordinal)
-            || e.Message.Contains("While lock file", StringComparison.Ordinal)
-        )
+        if (LockErrors.Any(e.Message.Contains))
         {
             return new StoreRefusedException(
                 $"The data directory {directory} is in use by this process or another one. Stop the node that uses it first.",

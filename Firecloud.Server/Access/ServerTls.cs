@@ -5,6 +5,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Server.Access;
@@ -102,6 +103,12 @@ internal sealed class ServerTls : IDisposable
             if (SecretFile.GetPermissionError(settings.CertificateKey) is { } exposed)
                 throw new ConfigurationException($"firecloud.security.tls.key: {exposed}");
             var certificate = X509Certificate2.CreateFromPem(chain[0].ExportCertificatePem(), TlsFiles.Decode(key));
+            if (!Platform.UsesLinuxApis)
+            {
+                // The TLS library of Windows cannot use a key that exists only in this process. An import stores the key.
+                using var ephemeral = certificate;
+                certificate = X509CertificateLoader.LoadPkcs12(ephemeral.Export(X509ContentType.Pkcs12), password: null);
+            }
             // An online context would download missing issuers and OCSP responses.
             return SslStreamCertificateContext.Create(certificate, [.. chain.Skip(1)], offline: true);
         });

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Net.Sockets;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Server.Listeners;
 
@@ -19,7 +20,7 @@ internal static class TcpProgress
     /// </summary>
     public static long GetAcknowledgedBytes(Socket? socket)
     {
-        if (socket is null || !OperatingSystem.IsLinux())
+        if (socket is null || !Platform.UsesLinuxApis)
             return 0;
         Span<byte> info = stackalloc byte[BytesAckedOffset + sizeof(long)];
         try
@@ -50,7 +51,7 @@ internal static class TcpProgress
             // No probes are sent while data is unacknowledged, which is the normal state of a subscriber that has vanished. This
             // option applies the same time limit to such a connection.
             var timeoutMs = 2 * Math.Max(1000, idleMs);
-            if (OperatingSystem.IsLinux())
+            if (Platform.UsesLinuxApis)
                 socket.SetRawSocketOption(TcpProtocolLevel, TcpUserTimeoutOption, BitConverter.GetBytes(timeoutMs));
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)

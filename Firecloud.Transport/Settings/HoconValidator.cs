@@ -8,6 +8,9 @@ namespace Firecloud.Transport.Settings;
 /// </summary>
 internal static class HoconValidator
 {
+    private const string BackslashError =
+        "a backslash starts an escape sequence. Write a Windows path in double quotes and with forward slashes, as in \"C:/data\".";
+
     /// <param name="file">The file name to use in error messages.</param>
     /// <param name="text">The HOCON text of the file.</param>
     /// <exception cref="ConfigurationException">
@@ -43,6 +46,8 @@ internal static class HoconValidator
                     break;
                 case '"':
                     var length = rest.StartsWith("\"\"\"") ? 3 + LengthUntil(rest[3..], "\"\"\"") + 3 : QuotedStringLength(rest);
+                    if (!rest.StartsWith("\"\"\"") && HasUnescapedBackslash(rest[..length]))
+                        throw SyntaxError(line, BackslashError);
                     line += rest[..Math.Min(length, rest.Length)].Count('\n');
                     index += length - 1;
                     break;
@@ -66,6 +71,8 @@ internal static class HoconValidator
                 or '&'
                 or '\\' when open.TryPeek(out var inner) && inner.Closing == ']':
                     throw SyntaxError(line, $"a list item that contains '{text[index]}' must be written in double quotes.");
+                case '\\':
+                    throw SyntaxError(line, BackslashError);
                 case '{':
                     open.Push(('}', line));
                     break;
@@ -126,6 +133,20 @@ internal static class HoconValidator
     // Returns the number of characters before the next delimiter, or the length of the text if there is no delimiter.
     private static int LengthUntil(ReadOnlySpan<char> text, string delimiter) =>
         text.IndexOf(delimiter) is >= 0 and var found ? found : text.Length;
+
+    // A path such as "C:\temp\new" has only valid escape sequences, so it is recognized by its drive letter.
+    private static bool HasUnescapedBackslash(ReadOnlySpan<char> quoted)
+    {
+        for (var i = 1; i < quoted.Length - 1; i++)
+        {
+            if (quoted[i] != '\\')
+                continue;
+            var followsDrive = quoted[..i] is [.., '"' or ':', var drive, ':'] && char.IsAsciiLetter(drive);
+            if (quoted[++i] != '\\' && (followsDrive || quoted[i] is not ('"' or '/' or 'b' or 'f' or 'n' or 'r' or 't' or 'u')))
+                return true;
+        }
+        return false;
+    }
 
     private static int QuotedStringLength(ReadOnlySpan<char> text)
     {

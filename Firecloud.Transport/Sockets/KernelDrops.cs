@@ -4,6 +4,7 @@
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 
@@ -22,6 +23,7 @@ internal sealed class KernelDrops(IPEndPoint local, string? file = null)
 
     private readonly string _file = file
         ?? (local.AddressFamily == AddressFamily.InterNetworkV6 ? "/proc/net/udp6" : "/proc/net/udp");
+    private readonly bool _isAvailable = file is not null || Platform.UsesLinuxApis;
     private readonly string _local = FormatEndPoint(local);
     private long _nextPollAtUs;
     private long _reported;
@@ -31,6 +33,8 @@ internal sealed class KernelDrops(IPEndPoint local, string? file = null)
     /// </summary>
     public long Read()
     {
+        if (!_isAvailable)
+            return -1;
         try
         {
             foreach (var line in File.ReadLines(_file))
@@ -41,7 +45,7 @@ internal sealed class KernelDrops(IPEndPoint local, string? file = null)
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // The file is unavailable on other operating systems and in sandboxes without /proc.
+            // The file is unavailable in sandboxes without /proc.
         }
         return -1;
     }

@@ -5,6 +5,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 
@@ -19,7 +20,7 @@ internal static class LinuxSockets
     /// <summary>Returns true if sendmmsg and recvmmsg are both available for a socket.</summary>
     public static bool IsSupported(SafeSocketHandle socket)
     {
-        if (!OperatingSystem.IsLinux() || !Environment.Is64BitProcess || !BitConverter.IsLittleEndian)
+        if (!Platform.UsesLinuxApis || !Environment.Is64BitProcess || !BitConverter.IsLittleEndian)
             return false;
         try
         {

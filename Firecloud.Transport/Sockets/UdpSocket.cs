@@ -3,6 +3,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 
@@ -19,6 +20,9 @@ internal sealed class UdpSocket : IDisposable
 
     // IP_PMTUDISC_PROBE sets the Don't Fragment bit and ignores the kernel's path MTU estimate.
     private const int ProbeOnly = 3;
+
+    private const int MinBufferBytes = 64 << 10;
+    private const int ClosePollIntervalUs = 100_000;
 
     private readonly Socket _socket;
     private volatile bool _closed;
@@ -96,13 +100,30 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
+    /// <summary>Formats the kernel setting that allows a receive buffer. The limit of macOS includes overhead.</summary>
+    public static string FormatBufferLimit(int bytes) =>
+        OperatingSystem.IsMacOS() ? $"kern.ipc.maxsockbuf={2L * bytes}" : $"net.core.rmem_max={bytes}";
+
     /// <summary>Formats the warning for a receive buffer that is smaller than requested.</summary>
     /// <param name="grantedBytes">The buffer size that the kernel granted, in bytes.</param>
     /// <param name="requestedBytes">The requested buffer size in bytes.</param>
     public static string FormatSmallBufferWarning(int grantedBytes, int requestedBytes) =>
         $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB instead of the requested {requestedBytes / 1024} KiB, "
-        + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w net.core.rmem_max={requestedBytes} "
-        + "(and add the setting to /etc/sysctl.d), or decrease advanced.receive-buffer.";
+        + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w {FormatBufferLimit(requestedBytes)} "
+        + "(on Linux, persist the setting in /etc/sysctl.d), or decrease advanced.receive-buffer.";
+
+    /// <summary>Halves a buffer size until the kernel accepts it. macOS can refuse a size that Linux would reduce.</summary>
+    public static void SetLargestAccepted(int bytes, Action<int> setSize)
+    {
+        try
+        {
+            setSize(bytes);
+        }
+        catch (SocketException e) when (e.SocketErrorCode == SocketError.NoBufferSpaceAvailable && bytes > MinBufferBytes)
+        {
+            SetLargestAccepted(bytes / 2, setSize);
+        }
+    }
 
     /// <summary>Blocks until a datagram arrives.</summary>
     /// <param name="buffer">The destination buffer, which must fit any UDP datagram.</param>
@@ -112,6 +133,12 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
+            // Dispose waits for a blocked receive call, which it cannot interrupt on every system.
+            while (!Platform.UsesLinuxApis && !_socket.Poll(ClosePollIntervalUs, SelectMode.SelectRead))
+            {
+                if (_closed)
+                    return -1;
+            }
             var length = _socket.ReceiveFrom(buffer, SocketFlags.None, from);
             _receiveCalls++; // No atomic increment is needed because only the receive thread writes this counter.
             return length;
@@ -196,7 +223,7 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
-            if (OperatingSystem.IsLinux())
+            if (Platform.UsesLinuxApis)
             {
                 _socket.SetRawSocketOption(LevelSocket, forceOption, BitConverter.GetBytes(requestedBytes));
                 return;
@@ -206,7 +233,7 @@ internal sealed class UdpSocket : IDisposable
         {
             // The process lacks CAP_NET_ADMIN, so fall back to the unprivileged socket option.
         }
-        _socket.SetSocketOption(SocketOptionLevel.Socket, option, requestedBytes);
+        SetLargestAccepted(requestedBytes, bytes => _socket.SetSocketOption(SocketOptionLevel.Socket, option, bytes));
     }
 
     private bool TryDisableFragmentation()
@@ -215,7 +242,7 @@ internal sealed class UdpSocket : IDisposable
         {
             var isIpv6 = _socket.AddressFamily == AddressFamily.InterNetworkV6;
             var (level, option) = isIpv6 ? (LevelIpv6, Ipv6MtuDiscover) : (LevelIp, MtuDiscover);
-            if (OperatingSystem.IsLinux())
+            if (Platform.UsesLinuxApis)
                 _socket.SetRawSocketOption(level, option, BitConverter.GetBytes(ProbeOnly));
             else
                 _socket.DontFragment = true;

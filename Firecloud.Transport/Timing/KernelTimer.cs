@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Runtime;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Transport.Timing;
@@ -19,7 +20,7 @@ internal sealed class KernelTimer : IDisposable
     /// <summary>Creates a stopped timer, or returns null if the platform or a sandbox does not provide one.</summary>
     public static KernelTimer? TryCreate()
     {
-        if (!OperatingSystem.IsLinux() || !Environment.Is64BitProcess)
+        if (!Platform.UsesLinuxApis || !Environment.Is64BitProcess)
             return null;
         try
         {

@@ -8,5 +8,6 @@ namespace Firecloud.Transport.Timing;
 /// </summary>
 internal static class MonotonicClock
 {
-    public static long NowUs => Stopwatch.GetTimestamp() / (Stopwatch.Frequency / 1_000_000);
+    // On Windows, the frequency of the timestamps is not always a multiple of 1 MHz.
+    public static long NowUs => Stopwatch.GetElapsedTime(0).Ticks / TimeSpan.TicksPerMicrosecond;
 }

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Runtime;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Server.Resp.Sockets;
@@ -27,7 +28,7 @@ internal sealed class Epoll : IDisposable
     public Epoll() => Add(_interrupt, InterruptId);
 
     public static bool IsSupported =>
-        OperatingSystem.IsLinux() && RuntimeInformation.ProcessArchitecture is Architecture.X64 or Architecture.Arm64;
+        Platform.UsesLinuxApis && RuntimeInformation.ProcessArchitecture is Architecture.X64 or Architecture.Arm64;
 
     /// <summary>Starts reporting a socket whenever it has data, has ended or has failed.</summary>
     /// <param name="socket">The socket.</param>

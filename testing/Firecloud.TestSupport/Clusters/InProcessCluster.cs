@@ -10,6 +10,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 using Xunit;
 
@@ -42,7 +43,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
               advanced.storage.write-buffer = 4 MiB
               storage {
                 kind = {{(onDisk ? "disk" : "memory")}}
-                data-dir = "{{_directory}}/node-{node}/store"
+                data-dir = {{Hocon.Quote(_directory + "/node-{node}/store")}}
                 block-cache = 4 MiB
               }
             }

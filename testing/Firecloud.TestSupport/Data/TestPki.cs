@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Processes;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Data;
 
@@ -85,9 +86,9 @@ internal sealed class TestPki : IDisposable
     /// <summary>Returns the HOCON settings of a node that uses a server certificate.</summary>
     public string GetSettings(TestIdentity server, bool requiresClientCertificate = false) =>
         $"""
-            firecloud.security.tls.certificate = "{server.ChainFile}"
-            firecloud.security.tls.key = "{server.KeyFile}"
-            firecloud.security.tls.client-ca = "{(requiresClientCertificate ? RootFile : "")}"
+            firecloud.security.tls.certificate = {Hocon.Quote(server.ChainFile)}
+            firecloud.security.tls.key = {Hocon.Quote(server.KeyFile)}
+            firecloud.security.tls.client-ca = {Hocon.Quote(requiresClientCertificate ? RootFile : "")}
 
             """;
 
@@ -129,7 +130,8 @@ internal sealed class TestPki : IDisposable
     {
         var path = Path.Combine(_directory.Path, name);
         File.WriteAllText($"{path}.new", text);
-        FileModes.Set($"{path}.new", FileModes.OwnerOnlyFile);
+        if (!OperatingSystem.IsWindows())
+            FileModes.Set($"{path}.new", FileModes.OwnerOnlyFile);
         File.Move($"{path}.new", path, overwrite: true);
         return path;
     }

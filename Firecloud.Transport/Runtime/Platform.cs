@@ -1,0 +1,15 @@
+using System.Runtime.Versioning;
+
+namespace Firecloud.Transport.Runtime;
+
+/// <summary>Selects between the code for Linux and the portable code that macOS and Windows run.</summary>
+internal static class Platform
+{
+    /// <summary>The environment variable whose value 1 selects the portable code on Linux, so that tests can run it.</summary>
+    public const string PortableVariable = "FIRECLOUD_PORTABLE";
+
+    /// <summary>Gets a value indicating whether the process may use the interfaces that only Linux has.</summary>
+    [SupportedOSPlatformGuard("linux")]
+    public static bool UsesLinuxApis { get; } =
+        OperatingSystem.IsLinux() && Environment.GetEnvironmentVariable(PortableVariable) != "1";
+}
