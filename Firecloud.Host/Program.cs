@@ -10,6 +10,7 @@ using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 
+StandardOutput.UseUtf8OnWindows();
 var root = CommandTree.Create();
 ParseResult parsed;
 try
@@ -26,7 +27,7 @@ catch (BadInputException e)
 // Disable two System.CommandLine defaults. Its exception handler returns exit code 1, which here means a negative result such as
 // a missing key. Its signal handler would end the process 2 s after a signal.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
-var isNode = parsed.CommandResult.Command.Name == ServeCommand.Name;
+var isNode = parsed.CommandResult.Command.Name is ServeCommand.Name or DevCommand.Name;
 
 // Restrict the umask for every command except lock. The lock command creates no files, and the program that it runs must inherit
 // the caller's umask.

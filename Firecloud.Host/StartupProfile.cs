@@ -4,6 +4,7 @@
 // The runtime overwrites the profile in place and may crash on a damaged one. Each process therefore renames the profile to a
 // name of its own, and renames the new profile back when it is complete. A profile that causes a crash is never used again.
 using System.Runtime;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host;
 
@@ -34,7 +35,7 @@ internal sealed class StartupProfile : IDisposable
         var directory = Path.Join(cache, "firecloud");
         try
         {
-            if (!OperatingSystem.IsLinux() || !Path.IsPathRooted(directory) || !PrivateFiles.TryCreateDirectory(directory))
+            if (!Platform.UsesLinuxApis || !Path.IsPathRooted(directory) || !PrivateFiles.TryCreateDirectory(directory))
                 return null;
             var profile = new StartupProfile(Path.Join(directory, $"{command}.profile"), useProfile);
             var exists = TryMove(profile._sharedPath, profile._ownPath);

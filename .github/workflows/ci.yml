@@ -20,6 +20,31 @@ jobs:
       # The integration tests need root to install packages and to create network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 
+  # The other tests depend on Linux. docs/reference/platforms.md lists the differences.
+  portable:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-dotnet@v4
+        with:
+          global-json-file: global.json
+      - run: dotnet build Firecloud.sln -c Release
+      - run: >-
+          dotnet test Firecloud.Tests -c Release --no-build --filter
+          "Category!=Soak&(Tests.Protocol.|Tests.Wire.|Tests.Testing.|StoreConformanceTests|ConfigFilesTests|LocalClusterTests)"
+      - run: dotnet test Firecloud.IntegrationTests -c Release --no-build --filter DevCommandTests
+      - name: Run the cluster scripts with the Bash of macOS
+        if: runner.os == 'macOS'
+        run: |
+          /bin/bash scripts/launch.sh
+          /bin/bash scripts/firecloud put greeting hello
+          /bin/bash scripts/kill.sh
+
   docs:
     runs-on: ubuntu-latest
     timeout-minutes: 15

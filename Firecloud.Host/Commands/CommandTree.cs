@@ -17,6 +17,7 @@ internal static class CommandTree
         Command[] commands =
         [
             ServeCommand.Create(),
+            DevCommand.Create(),
             KeyCommands.CreateGet(),
             KeyCommands.CreatePut(),
             KeyCommands.CreateDelete(),

@@ -6,6 +6,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 
@@ -60,7 +61,7 @@ internal static class MachineChecks
                     new Finding(
                         address,
                         $"The kernel limits the UDP receive buffer to {socket.ReceiveBufferBytes >> 10} KiB, but {requestedBytes >> 10} KiB are configured.",
-                        $"Run 'sysctl -w net.core.rmem_max={requestedBytes}', and persist the setting in /etc/sysctl.d."
+                        $"Run 'sysctl -w {UdpSocket.FormatBufferLimit(requestedBytes)}', and persist the setting (on Linux, in /etc/sysctl.d)."
                     )
                 );
             }
@@ -118,7 +119,7 @@ internal static class MachineChecks
                 if (remote.AddressFamily == AddressFamily.InterNetworkV6)
                     continue; // Every IPv6 path has an MTU of at least 1,280 bytes, which is sufficient.
                 var mtu = new byte[4];
-                if (!OperatingSystem.IsLinux() || socket.GetRawSocketOption(LevelIp, IpMtu, mtu) != mtu.Length)
+                if (!Platform.UsesLinuxApis || socket.GetRawSocketOption(LevelIp, IpMtu, mtu) != mtu.Length)
                     continue;
                 if (BitConverter.ToInt32(mtu) is < MinMtu and var pathMtu)
                 {

@@ -23,7 +23,7 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
     {
         logging
             .SetMinimumLevel(LogLevel.Trace) // Allow all levels here, because akka.loglevel does the filtering.
-            // ServeCommand already prints startup failures, so suppress the host's duplicate.
+            // NodeHost already prints startup failures, so suppress the host's duplicate.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .AddSimpleConsole(o => (o.SingleLine, o.ColorBehavior) = (true, LoggerColorBehavior.Disabled))
             .AddSystemdConsole()
@@ -69,7 +69,7 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
         {
             using var text = new StringWriter();
             formatter.Write(new LogEntry<TState>(logLevel, category, eventId, state, exception, messageFormatter), null, text);
-            writer.Write(text.ToString().TrimEnd('\n'), isAudit: eventId.Id is >= FirstAuditId and <= LastAuditId);
+            writer.Write(text.ToString().TrimEnd('\r', '\n'), isAudit: eventId.Id is >= FirstAuditId and <= LastAuditId);
         }
     }
 }

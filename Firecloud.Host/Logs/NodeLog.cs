@@ -16,7 +16,7 @@ internal sealed class NodeLog : AkkaLog
 
     /// <summary>
     /// Gets or sets the logger factory that receives the log events. The property is static because Akka instantiates the logger
-    /// itself and a process runs only one node.
+    /// itself and a process has only one log.
     /// </summary>
     public static ILoggerFactory Factory { get; set; } = LoggerFactory.Create(_ => { });
 

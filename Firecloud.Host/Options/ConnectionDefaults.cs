@@ -15,9 +15,6 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
 {
     private const string InstalledFile = "/etc/firecloud/firecloud.conf";
 
-    /// <summary>The addresses of the cluster that scripts/launch.sh starts.</summary>
-    public static readonly string[] LocalNodes = ["127.0.0.1:8808", "127.0.0.1:8809", "127.0.0.1:8810", "127.0.0.1:8811"];
-
     public static readonly Option<string?> ConfigOption = new("--config")
     {
         Description =
@@ -27,6 +24,9 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
 
     // The file is read once, so that a command runs with the values that the parser has validated.
     private static readonly ConditionalWeakTable<CommandResult, ConnectionDefaults> Cache = [];
+
+    /// <summary>Gets the addresses of the local cluster.</summary>
+    public static string[] LocalNodes => field ??= new LocalCluster().Members;
 
     /// <summary>Gets a value indicating whether the configuration allows unencrypted traffic between machines.</summary>
     public bool AllowsInsecure { get; init; }

@@ -83,7 +83,7 @@ internal static class NodeOptions
         {
             throw new ConfigurationException(
                 "Specify the node configuration with either --config FILE or INDEX followed by the addresses of all members, or use environment variables "
-                    + "(FIRECLOUD__NODE, FIRECLOUD__MEMBERS). Run 'firecloud serve --help' for usage."
+                    + "(FIRECLOUD__NODE, FIRECLOUD__MEMBERS). Run 'firecloud serve --help' for usage, or 'firecloud dev' for a local cluster."
             );
         }
         List<SettingsLayer> layers =

@@ -1,3 +1,5 @@
+using Firecloud.Transport.Runtime;
+
 namespace Firecloud.Host.Shell;
 
 /// <summary>Converts termination signals into the cancellation of the client command that this process is running.</summary>
@@ -42,7 +44,7 @@ internal static class CommandCancellation
         }
         // After Ctrl-C, raise SIGINT again so that the signal terminates this process. A shell aborts a loop or script only when
         // a command is terminated by SIGINT. Exit code 130 alone does not have that effect.
-        if (code == ExitCodes.SignalBase + Libc.SigInt && OperatingSystem.IsLinux() && Terminal.IsForeground)
+        if (code == ExitCodes.SignalBase + Libc.SigInt && Platform.UsesLinuxApis && Terminal.IsForeground)
         {
             if (_signal == Libc.SigInt || _callerMissedCtrlC)
             {

@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Transport.Runtime;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Shell;
@@ -13,7 +14,17 @@ internal static class StandardOutput
 
     /// <summary>Redirects <see cref="Console.Out"/> to <see cref="Stream"/>.</summary>
     public static void RedirectConsole() =>
-        Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
+        Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true, NewLine = "\n" });
+
+    /// <summary>Switches a Windows console from its legacy code page to UTF-8 until the process exits.</summary>
+    public static void UseUtf8OnWindows()
+    {
+        if (!OperatingSystem.IsWindows() || Console.IsOutputRedirected)
+            return;
+        var previous = Console.OutputEncoding;
+        Console.OutputEncoding = new UTF8Encoding(false);
+        AppDomain.CurrentDomain.ProcessExit += (_, _) => Console.OutputEncoding = previous;
+    }
 
     /// <summary>Writes raw bytes to standard output.</summary>
     /// <exception cref="IOException">The output device is full, or the reader has closed the pipe.</exception>
@@ -25,7 +36,7 @@ internal static class StandardOutput
     /// </summary>
     public static void OnClosed(Action action)
     {
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.UsesLinuxApis)
             return;
         new Thread(Wait) { IsBackground = true, Name = "stdout" }.Start();
 

@@ -4,13 +4,17 @@ using Microsoft.Extensions.Hosting;
 namespace Firecloud.Host.Startup;
 
 /// <summary>Reloads the credentials on SIGHUP, and stops the node's host on the other termination signals.</summary>
+/// <remarks>SIGHUP stops the local cluster, and any node on Windows, because it then means that the terminal has closed.</remarks>
 internal sealed class SignalLifetime : IHostLifetime, IDisposable
 {
     private readonly ShutdownSignals _signals;
 
-    public SignalLifetime(IHostApplicationLifetime host, NodeService node) =>
+    public SignalLifetime(IHostApplicationLifetime host, NodeService? node = null) =>
         _signals = new ShutdownSignals(signal =>
-            _ = signal == Libc.SigHup ? Task.Run(node.Reload) : Task.Run(host.StopApplication)
+            _ =
+                signal == Libc.SigHup && node is not null && !OperatingSystem.IsWindows()
+                    ? Task.Run(node.Reload)
+                    : Task.Run(host.StopApplication)
         );
 
     public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;

@@ -40,6 +40,27 @@ public sealed class ConfigFilesTests : IDisposable
     public void ConfigFiles_does_not_mistake_valid_HOCON_for_a_syntax_error(string text, int node) =>
         Assert.Equal(node, Read(text).GetInt("firecloud.node"));
 
+    [Theory]
+    [InlineData(@"C:\data")]
+    [InlineData(@"""C:\temp\new""")]
+    [InlineData(@"""file:C:\temp""")]
+    [InlineData(@"""..\data""")]
+    public void ConfigFiles_rejects_a_Windows_path_with_unescaped_backslashes(string value)
+    {
+        var thrown = Assert.Throws<ConfigurationException>(() => Read($"firecloud.storage.data-dir = {value}"));
+        Assert.Contains("line 1: a backslash starts an escape sequence", thrown.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void ConfigFiles_reads_a_Windows_file_with_a_byte_order_mark_and_escaped_backslashes()
+    {
+        var config = Read(
+            "\uFEFFfirecloud.storage {\r\n  kind = disk\r\n  # C:\\data\r\n  data-dir = \"C:\\\\temp\\\\data\"\r\n}\r\n"
+        );
+        Assert.Equal("disk", config.GetString("firecloud.storage.kind"));
+        Assert.Equal(@"C:\temp\data", config.GetString("firecloud.storage.data-dir"));
+    }
+
     [Fact]
     public void ConfigFiles_reads_all_bundled_configuration_files()
     {

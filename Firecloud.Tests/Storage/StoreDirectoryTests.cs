@@ -95,6 +95,7 @@ public sealed class StoreDirectoryTests : IDisposable
     [InlineData("IO error: No space left on device: While appending to file: /d/000012.log", false)]
     [InlineData("IO error: Permission denied: While open a file for random read: /d/000009.sst", false)]
     [InlineData("Corruption: Can't access /000009.sst: IO error: Permission denied", false)]
+    [InlineData("Corruption: Can't access /000009.sst: IO error: Access is denied.", false)]
     [InlineData("IO error: Input/output error: While pread offset 0 len 4096: /d/000009.sst", false)]
     [InlineData("Invalid argument: /d: does not exist (create_if_missing is false)", false)]
     public void RocksErrors_distinguishes_corruption_from_environment_errors(string message, bool isCorruption)

@@ -22,6 +22,8 @@
   href: metrics.md
 - name: Metric list
   href: metric-list.md
+- name: Platforms
+  href: platforms.md
 - name: Scripts
   href: scripts.md
 - name: kv739

@@ -4,6 +4,7 @@ using Firecloud.Client;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host.Commands.Data;
 
@@ -58,7 +59,7 @@ internal static class LockCommand
             async (parseResult, cancellationToken) =>
             {
                 var commandLine = parseResult.GetValue(commandArgument)!;
-                if (!OperatingSystem.IsLinux())
+                if (!Platform.UsesLinuxApis)
                     return Fail(
                         "refused",
                         "The lock command requires Linux. Use the client library instead.",

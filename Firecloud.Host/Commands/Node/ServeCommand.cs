@@ -8,8 +8,6 @@ using Firecloud.Host.Settings;
 using Firecloud.Host.Shell;
 using Firecloud.Host.Startup;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
-using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands.Node;
 
@@ -49,36 +47,16 @@ internal static class ServeCommand
         }
     }
 
-    private static async Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
+    private static Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
     {
         var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
-        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
+        return NodeHost.RunAsync(name, settings.LogFormat, builder =>
         {
-            Printer.PrintError($"{name} failed to start: {error}");
-            return ExitCodes.CannotStart;
-        }
-        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
-        builder.Services.AddSingleton<IHostLifetime, SignalLifetime>().AddSingleton(config).AddSingleton(settings);
-        if (source is not null)
-            builder.Services.AddSingleton(source);
-        builder.Services.AddSingleton<NodeService>().AddHostedService(services => services.GetRequiredService<NodeService>());
-        builder.Services.AddHostedService<SystemdNotificationService>();
-        var host = builder.Build();
-        NodeLog.Factory = host.Services.GetRequiredService<ILoggerFactory>();
-        try
-        {
-            await host.RunAsync(); // RunAsync also disposes the host.
-            return Environment.ExitCode;
-        }
-        catch (OperationCanceledException)
-        {
-            return ExitCodes.Success; // A termination signal arrived during startup.
-        }
-        catch (Exception e)
-        {
-            Printer.PrintError($"{name} failed to start: {StartupErrors.GetRootCause(e).Message}");
-            return ExitCodes.CannotStart;
-        }
+            builder.Services.AddSingleton(config).AddSingleton(settings);
+            if (source is not null)
+                builder.Services.AddSingleton(source);
+            builder.Services.AddSingleton<NodeService>().AddHostedService(services => services.GetRequiredService<NodeService>());
+            builder.Services.AddHostedService<SystemdNotificationService>();
+        });
     }
 }

@@ -1,0 +1,95 @@
+using System.Net;
+using System.Net.Sockets;
+using Akka.Configuration;
+using Akka.Configuration.Hocon;
+using Firecloud.Transport.Settings;
+
+namespace Firecloud.Host.Settings;
+
+/// <summary>The cluster on the loopback interface that the embedded files of the hocon directory define.</summary>
+/// <param name="portOffset">The number that is added to every port.</param>
+internal sealed class LocalCluster(int portOffset = 0)
+{
+    public const int MaxPortOffset = 50_000;
+
+    private const int SearchStep = 10;
+    private const int SearchRange = 2000;
+
+    public int PortOffset => portOffset;
+
+    /// <summary>Gets the UDP address of each node.</summary>
+    public string[] Members => field ??= [.. new Config(Parse("local.conf")).GetStringList("firecloud.members").Select(Shift)];
+
+    /// <summary>Gets the address of each node's Redis listener.</summary>
+    public string[] RespAddresses => field ??= GetListeners("firecloud.resp.listen");
+
+    /// <summary>Gets the address of each node's HTTP listener.</summary>
+    public string[] HttpAddresses => field ??= GetListeners("firecloud.http.listen");
+
+    /// <summary>Returns the settings of a node.</summary>
+    public SettingsLayer GetSettings(int node)
+    {
+        var addresses = ConfigurationFactory.ParseString(
+            $"""
+            firecloud.members = {Hocon.List(Members)}
+            firecloud.resp.listen = "{RespAddresses[node]}"
+            firecloud.http.listen = "{HttpAddresses[node]}"
+            """
+        );
+        return new SettingsLayer("the local cluster", addresses.WithFallback(ReadNode(node)));
+    }
+
+    /// <summary>Returns the protocol and the address of each port that cannot be bound.</summary>
+    public IEnumerable<string> FindBusyPorts() =>
+        Members
+            .Where(address => !CanBind(address, SocketType.Dgram))
+            .Select(address => $"UDP {address}")
+            .Concat(RespAddresses.Concat(HttpAddresses).Where(a => !CanBind(a, SocketType.Stream)).Select(a => $"TCP {a}"));
+
+    /// <summary>Returns the cluster at a higher offset whose ports are all free, or null if none is nearby.</summary>
+    public LocalCluster? FindAlternative()
+    {
+        for (
+            var offset = portOffset + SearchStep;
+            offset <= Math.Min(MaxPortOffset, portOffset + SearchRange);
+            offset += SearchStep
+        )
+        {
+            var cluster = new LocalCluster(offset);
+            if (!cluster.FindBusyPorts().Any())
+                return cluster;
+        }
+        return null;
+    }
+
+    private static bool CanBind(string address, SocketType type)
+    {
+        try
+        {
+            using var socket = new Socket(AddressFamily.InterNetwork, type, ProtocolType.Unspecified);
+            socket.Bind(IPEndPoint.Parse(address));
+            return true;
+        }
+        catch (SocketException e)
+        {
+            // Windows denies access to the port ranges that Hyper-V reserves. The starting node reports any other error.
+            return e.SocketErrorCode is not (SocketError.AddressAlreadyInUse or SocketError.AccessDenied);
+        }
+    }
+
+    private static Config ReadNode(int node) => new(Parse($"node-{node}.conf"));
+
+    private static HoconRoot Parse(string name)
+    {
+        using var reader = new StreamReader(typeof(LocalCluster).Assembly.GetManifestResourceStream($"hocon/{name}")!);
+        return Parser.Parse(reader.ReadToEnd(), Parse);
+    }
+
+    private string[] GetListeners(string path) => [.. Members.Select((_, node) => Shift(ReadNode(node).GetString(path)))];
+
+    private string Shift(string address)
+    {
+        var endPoint = IPEndPoint.Parse(address);
+        return $"{endPoint.Address}:{endPoint.Port + portOffset}";
+    }
+}

@@ -1,0 +1,45 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Logs;
+using Firecloud.Host.Shell;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+
+namespace Firecloud.Host.Startup;
+
+/// <summary>Hosts the nodes of this process.</summary>
+internal static class NodeHost
+{
+    /// <summary>Runs until a termination signal arrives or a node stops, and returns the exit code.</summary>
+    /// <param name="name">The subject of the error message for a failed start.</param>
+    /// <param name="logFormat">The format of the log.</param>
+    /// <param name="configure">Adds the hosted services.</param>
+    public static async Task<int> RunAsync(string name, LogFormat logFormat, Action<HostApplicationBuilder> configure)
+    {
+        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
+        {
+            Printer.PrintError($"{name} failed to start: {error}");
+            return ExitCodes.CannotStart;
+        }
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        LineLoggerProvider.AddTo(builder.Logging, logFormat);
+        builder.Services.AddSingleton<IHostLifetime, SignalLifetime>();
+        configure(builder);
+        var host = builder.Build();
+        NodeLog.Factory = host.Services.GetRequiredService<ILoggerFactory>();
+        try
+        {
+            await host.RunAsync(); // RunAsync also disposes the host.
+            return Environment.ExitCode;
+        }
+        catch (OperationCanceledException)
+        {
+            return ExitCodes.Success; // A termination signal arrived during startup.
+        }
+        catch (Exception e)
+        {
+            Printer.PrintError($"{name} failed to start: {StartupErrors.GetRootCause(e).Message}");
+            return ExitCodes.CannotStart;
+        }
+    }
+}
