@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Firecloud.TestSupport.Processes;
+using Xunit;
 
 namespace Firecloud.IntegrationTests;
 
@@ -20,6 +21,14 @@ internal static class DotnetSdk
             info.Environment.Remove(name);
         info.Environment["MSBUILDDISABLENODEREUSE"] = "1";
         return Command.RunAsync(info, maxDuration: Timeout);
+    }
+
+    /// <summary>Runs scripts/pack.sh for this machine's platform, and asserts that it succeeds.</summary>
+    public static async Task PackAsync(string kind, string directory, params string[] options)
+    {
+        var script = Path.Combine(Command.Root, "scripts", "pack.sh");
+        var packed = await RunInRepositoryAsync(Command.Program(script, ["--kinds", kind, .. options, directory]));
+        Assert.True(packed.ExitCode == 0, $"{packed}");
     }
 
     /// <summary>Runs a command that builds or publishes projects of the solution. Such commands run one at a time.</summary>

@@ -44,7 +44,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
-              image: firecloud:latest
+              image: firecloud:1.0.0-rc.1
               args: [backup, /backups, --keep, "7", --secret-file, /run/firecloud/members]
               env:
                 - name: FIRECLOUD_NODES

@@ -121,7 +121,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: firecloud }
       containers:
         - name: node
-          image: firecloud:latest
+          image: firecloud:1.0.0-rc.1
           args: [serve, --config, /run/firecloud/users.conf]
           workingDir: /home/app
           ports:

@@ -1,3 +1,5 @@
+using System.Text.RegularExpressions;
+using System.Xml.Linq;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
@@ -19,6 +21,20 @@ public sealed class DeployFilesTests
     private YamlNode StatefulSetSpec => _objects.Single(o => Text(o["kind"]) == "StatefulSet")["spec"];
 
     private YamlNode Container => Items(StatefulSetSpec["template"]["spec"]["containers"]).Single();
+
+    [Theory]
+    [InlineData("compose.yaml")]
+    [InlineData("kubernetes.yaml")]
+    [InlineData("kubernetes-backup.yaml")]
+    public void Manifest_pins_the_image_to_the_current_version(string file)
+    {
+        var version = XDocument.Load(Path.Combine(Command.Root, "Directory.Build.props")).Descendants("Version").Single().Value;
+        var images = Regex.Matches(
+            File.ReadAllText(Path.Combine(Command.Root, "deploy", file)),
+            @"image: (?:\$\{\w+:-)?([^\s}]+)"
+        );
+        Assert.Equal([$"firecloud:{version}"], images.Select(image => image.Groups[1].Value).Distinct());
+    }
 
     [Fact]
     public void Kubernetes_environment_variables_produce_valid_settings_for_four_nodes()

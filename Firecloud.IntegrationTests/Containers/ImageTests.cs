@@ -10,7 +10,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Containers;
 
-/// <summary>Builds the container image, pushes it to a local registry, and runs it with deploy/compose.yaml.</summary>
+/// <summary>Builds the container image on a base image from a local registry, and runs it with deploy/compose.yaml.</summary>
 public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private static readonly string ScriptDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");
@@ -22,6 +22,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     private string Registry => $"localhost:{_ports[8]}";
 
     private string Project => $"firecloud{_ports[8]}";
+
+    private string Image => $"{Project}:test";
 
     private string ComposeFile => Path.Combine(_directory, "compose.yaml");
 
@@ -53,7 +55,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         {
             await RunAsync("podman-compose", "-p", Project, "-f", ComposeFile, "down", "-t", "5", "-v");
             await RunAsync("podman", "network", "rm", "-f", $"{Project}_default");
-            await RunAsync("podman", "image", "rm", "-f", $"{Registry}/firecloud:latest", $"{Registry}/dotnet:10.0");
+            await RunAsync("podman", "image", "rm", "-f", Image, $"{Registry}/dotnet:10.0");
             await _registry.DisposeAsync();
         }
         Directory.Delete(_directory, recursive: true);
@@ -64,20 +66,14 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));
         await RunAndAssertSuccessAsync(Path.Combine(ScriptDirectory, "base-image.sh"), $"{Registry}/dotnet:10.0");
-        var publish = Command.Program(
-            "dotnet",
-            "publish",
-            Path.Combine(Command.Root, "Firecloud.Host"),
-            "--no-build",
-            "-c",
-            Path.GetFileName(Path.GetDirectoryName(AppContext.BaseDirectory.TrimEnd('/')))!,
-            "-t:PublishContainer",
+        await DotnetSdk.PackAsync(
+            "images",
+            _directory,
             $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
-            $"-p:ContainerRegistry={Registry}"
+            $"-p:ContainerRepository={Project}",
+            "-p:ContainerImageTag=test"
         );
-        var published = await DotnetSdk.RunInRepositoryAsync(publish);
-        Assert.True(published.ExitCode == 0, $"{published}");
-        await RunAndAssertSuccessAsync("podman", "pull", "-q", "--tls-verify=false", $"{Registry}/firecloud:latest");
+        await RunAndAssertSuccessAsync("podman", "load", "-q", "-i", Directory.GetFiles(_directory, "*-image.tar").Single());
         await RunAndAssertSuccessAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 
         using var http = new HttpClient();
@@ -121,7 +117,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     {
         var info = Command.Program(program, arguments);
         info.Environment["CONTAINERS_CONF"] = Path.Combine(_directory, "containers.conf");
-        info.Environment["FIRECLOUD_IMAGE"] = $"{Registry}/firecloud:latest";
+        info.Environment["FIRECLOUD_IMAGE"] = Image;
         info.Environment["FIRECLOUD_SECRET"] = TestSecrets.Members;
         info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         info.Environment["REDISCLI_AUTH"] = "open sesame";

@@ -22,11 +22,9 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         var verifyCommands = blocks[^1].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
-        // Disable the analyzers so that this build can reuse the build output of scripts/test.sh. The solution build already runs
-        // the analyzers.
-        AssertSucceeded(
-            await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0]))
-        );
+        AssertSucceeded(await DotnetSdk.RunInRepositoryAsync(Command.Program("bash", "-ec", blocks[0])));
+        foreach (var file in new[] { "LICENSE", "THIRD-PARTY-NOTICES", "THIRD-PARTY-NOTICES.Microsoft.NETCore.App.txt" })
+            Assert.True(File.Exists(Path.Combine(_directory, "firecloud", file)), $"The archive lacks {file}.");
         var scripts = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs");
         var renewal = blocks[3][blocks[3].IndexOf("for machine", StringComparison.Ordinal)..];
         var script = Path.Combine(_directory, "script");

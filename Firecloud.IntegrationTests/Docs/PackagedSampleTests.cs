@@ -3,7 +3,9 @@
 using System.Diagnostics;
 using System.IO.Compression;
 using System.Runtime.InteropServices;
+using System.Security.Cryptography;
 using System.Text.RegularExpressions;
+using System.Xml.Linq;
 using Firecloud.IntegrationTests.Processes;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
@@ -16,14 +18,9 @@ namespace Firecloud.IntegrationTests.Docs;
 /// </summary>
 public sealed class PackedSamples : IAsyncLifetime
 {
-    private const string Configuration =
-#if DEBUG
-        "Debug";
-#else
-        "Release";
-#endif
-
     public string Folder { get; } = Directory.CreateTempSubdirectory("firecloud-samples-").FullName;
+
+    public string Packages => Path.Combine(Folder, "packages");
 
     public async Task InitializeAsync()
     {
@@ -42,11 +39,7 @@ public sealed class PackedSamples : IAsyncLifetime
             .Trim();
         foreach (var old in Directory.GetDirectories(packageCache, "firecloud*"))
             Directory.Delete(old, recursive: true);
-        var packages = Path.Combine(Folder, "packages");
-        var packed = await DotnetSdk.RunInRepositoryAsync(
-            Command.Program("dotnet", "pack", "Firecloud.sln", "--no-build", "-c", Configuration, "-o", packages, "--nologo")
-        );
-        Assert.True(packed.ExitCode == 0, $"{packed}");
+        await DotnetSdk.PackAsync("packages", Packages);
     }
 
     public Task DisposeAsync()
@@ -96,7 +89,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         var created = await PackedSamples.RunAsync(samples.Folder, "new", "console", "-o", "readme", "--no-restore");
         Assert.True(created.ExitCode == 0, $"{created}");
         var directory = Path.Combine(samples.Folder, "readme");
-        var added = await PackedSamples.RunAsync(directory, "add", "package", "Firecloud.Client");
+        var added = await PackedSamples.RunAsync(directory, "add", "package", "Firecloud.Client", "--prerelease");
         Assert.True(added.ExitCode == 0, $"{added}");
         await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), sample);
 
@@ -196,21 +189,57 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     [Fact]
     public void Discovery_package_does_not_raise_the_version_of_the_management_web_server()
     {
-        var path = Directory.GetFiles(Path.Combine(samples.Folder, "packages"), "Firecloud.Akka.Discovery.*.nupkg").Single();
+        var path = Directory.GetFiles(samples.Packages, "Firecloud.Akka.Discovery.*.nupkg").Single();
         using var package = ZipFile.OpenRead(path);
         using var manifest = new StreamReader(package.GetEntry("Firecloud.Akka.Discovery.nuspec")!.Open());
         Assert.DoesNotContain("Ceen.Httpd", manifest.ReadToEnd(), StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task Dotnet_tool_installs_and_runs_a_node_and_a_client_command()
+    public void Every_package_has_a_checksum_the_license_the_notices_and_exact_Firecloud_dependencies()
     {
-        var source = Path.Combine(samples.Folder, "packages");
+        var checksums = File.ReadAllLines(Path.Combine(samples.Packages, "SHA256SUMS"));
+        var dependencies = 0;
+        foreach (var path in Directory.GetFiles(samples.Packages, "*.nupkg"))
+        {
+            var hash = Convert.ToHexStringLower(SHA256.HashData(File.ReadAllBytes(path)));
+            Assert.Contains($"{hash}  {Path.GetFileName(path)}", checksums);
+            using var package = ZipFile.OpenRead(path);
+            Assert.NotNull(package.GetEntry("LICENSE"));
+            Assert.NotNull(package.GetEntry("THIRD-PARTY-NOTICES"));
+            using var manifest = package.Entries.Single(entry => Path.GetExtension(entry.Name) == ".nuspec").Open();
+            var elements = XDocument.Load(manifest).Descendants().ToLookup(element => element.Name.LocalName);
+            foreach (var dependency in elements["dependency"])
+            {
+                if (!dependency.Attribute("id")!.Value.StartsWith("Firecloud", StringComparison.OrdinalIgnoreCase))
+                    continue;
+                Assert.Equal($"[{elements["version"].Single().Value}]", dependency.Attribute("version")!.Value);
+                dependencies++;
+            }
+        }
+        Assert.NotEqual(0, dependencies);
+    }
+
+    [Fact]
+    public void Notices_name_every_third_party_assembly_of_the_tool()
+    {
+        var notices = File.ReadAllText(Path.Combine(Command.Root, "THIRD-PARTY-NOTICES"));
+        using var package = ZipFile.OpenRead(Directory.GetFiles(samples.Packages, "firecloud.linux-*.nupkg").Single());
+        Assert.All(package.Entries.Where(entry => Path.GetExtension(entry.Name) == ".dll"), entry =>
+            Assert.Contains(entry.Name.Split('.')[0], notices, StringComparison.Ordinal)
+        );
+    }
+
+    [Fact]
+    public async Task Dotnet_tool_installs_the_libraries_of_one_platform_and_runs_a_node_and_a_client_command()
+    {
         var installed = await PackedSamples.RunAsync(
             samples.Folder,
-            ["tool", "install", "firecloud", "--tool-path", "tools", "--add-source", source]
+            ["tool", "install", "firecloud", "--prerelease", "--tool-path", "tools", "--source", samples.Packages]
         );
         Assert.True(installed.ExitCode == 0, $"{installed}");
+        var libraries = Directory.GetFiles(Path.Combine(samples.Folder, "tools"), "lib*", SearchOption.AllDirectories);
+        Assert.Equal(["liblua54.so", "librocksdb.so"], libraries.Select(path => new FileInfo(path).Name).Order());
         var firecloud = Path.Combine(samples.Folder, "tools", "firecloud");
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         await using var node = ServerProcess.Start(Command.Program(firecloud, "0", address, "--memory"));

@@ -1,6 +1,6 @@
 # Rotates a password, the certificates and the member secret while Redis and .NET clients run. OperationsGuideTests runs this file
 # after the commands of the deployment guide, and defines renew_certificates from the guide's TLS step.
-firecloud=build/firecloud/Firecloud.Host
+firecloud=build/firecloud/firecloud
 cluster=build/cluster
 
 wait_until() {
@@ -37,7 +37,7 @@ dotnet_load() {
 }
 
 trap 'touch $cluster/stop; wait' EXIT
-ssh root@10.0.0.1 /opt/firecloud/Firecloud.Host client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
+ssh root@10.0.0.1 /opt/firecloud/firecloud client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
 # Python would otherwise parse all trusted certificates of the system for each connection.
 SSL_CERT_FILE=$cluster/ca.crt /usr/bin/python3 -I Firecloud.IntegrationTests/Docs/redis-load.py $cluster $machines &
 redis_load=$!
@@ -66,7 +66,7 @@ for machine in $machines; do wait_until serves_certificate $machine; done
 echo "Rotating the member secret."
 on_all "sed -i '1i $($firecloud new-secret)' /etc/firecloud/secret"
 restart_all
-ssh root@10.0.0.1 /opt/firecloud/Firecloud.Host client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
+ssh root@10.0.0.1 /opt/firecloud/firecloud client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
 wait_until cmp $cluster/client-secret $cluster/client-secret-in-use
 on_all "sed -i '2,\$d' /etc/firecloud/secret"
 # The master restarts after node 3 has lost its disk, so the quorum depends on the vote of that node.

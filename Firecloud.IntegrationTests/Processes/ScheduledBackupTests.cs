@@ -40,7 +40,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
             .ToLookup(p => p[0], p => p[^1]);
         var command = unit["ExecStart"]
             .Single()
-            .Replace("/opt/firecloud/Firecloud.Host", "firecloud", StringComparison.Ordinal)
+            .Replace("/opt/firecloud/firecloud", "firecloud", StringComparison.Ordinal)
             .Replace($"/var/lib/{unit["StateDirectory"].Single()} ", "backups ", StringComparison.Ordinal)
             .Replace("/etc/firecloud/", "", StringComparison.Ordinal);
         await RunAsync(0, $"unset FIRECLOUD_NODES; {command}; {command}");

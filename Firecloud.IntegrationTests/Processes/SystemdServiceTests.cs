@@ -38,7 +38,7 @@ public sealed class SystemdServiceTests : IDisposable
             var text = await File.ReadAllTextAsync(unit);
             await File.WriteAllTextAsync(
                 Path.Combine(_directory, Path.GetFileName(unit)),
-                text.Replace("/opt/firecloud/Firecloud.Host", "/bin/true", StringComparison.Ordinal)
+                text.Replace("/opt/firecloud/firecloud", "/bin/true", StringComparison.Ordinal)
             );
         }
         var run = await Command.RunAsync(

@@ -26,6 +26,8 @@
   href: platforms.md
 - name: Scripts
   href: scripts.md
+- name: Release artifacts
+  href: artifacts.md
 - name: kv739
   href: kv739.md
 - name: Backup format
