@@ -1,8 +1,6 @@
-// A file or directory name that must survive a power loss is made durable by syncing its parent directory.
 using System.Globalization;
-using System.Runtime.InteropServices;
-using System.Text;
 using System.Text.RegularExpressions;
+using Firecloud.Protocol.Files;
 
 namespace Firecloud.Storage;
 
@@ -32,10 +30,6 @@ internal static partial class StoreDirectory
         SyncMarker.TemporaryFileName,
     ];
 
-    /// <summary>If not null, collects the directories that the current thread syncs. Only tests set this field.</summary>
-    [ThreadStatic]
-    internal static List<string>? SyncedDirectories;
-
     /// <summary>
     /// Renames the directory of a corrupt store, so that a new store can be created in its place. The store must be closed.
     /// </summary>
@@ -58,12 +52,12 @@ internal static partial class StoreDirectory
             name = $"{stem}-{i}";
         try
         {
-            WriteSynced(Path.Combine(directory, ReasonFileName), reason);
+            DurableFiles.Write(Path.Combine(directory, ReasonFileName), reason);
             // Delete the old store's reserve file, so that the new store can use the disk space that the file preallocated.
             File.Delete(Path.Combine(directory, DiskSpace.ReserveFileName));
-            SyncDirectory(directory);
+            DurableFiles.SyncDirectory(directory);
             Directory.Move(directory, name);
-            SyncDirectory(Path.GetDirectoryName(directory)!);
+            DurableFiles.SyncDirectory(Path.GetDirectoryName(directory)!);
             return name;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -83,6 +77,8 @@ internal static partial class StoreDirectory
     {
         DeleteIncomplete(directory);
         Directory.Move(Path.TrimEndingDirectorySeparator(directory), GetIncompletePath(directory));
+        // Otherwise, a power loss could undo the rename but keep later deletions, and leave a partial store.
+        DurableFiles.SyncDirectory(Path.GetDirectoryName(Path.GetFullPath(GetIncompletePath(directory)))!);
         // Delete the old store's reserve file, so that the new store can use the disk space that the file preallocated.
         File.Delete(Path.Combine(GetIncompletePath(directory), DiskSpace.ReserveFileName));
     }
@@ -130,8 +126,8 @@ internal static partial class StoreDirectory
     /// <exception cref="IOException">The marker file could not be written.</exception>
     public static void MarkCorrupt(string directory, string reason)
     {
-        WriteSynced(Path.Combine(directory, CorruptionMarkerFileName), reason);
-        SyncDirectory(directory);
+        DurableFiles.Write(Path.Combine(directory, CorruptionMarkerFileName), reason);
+        DurableFiles.SyncDirectory(directory);
     }
 
     /// <summary>
@@ -146,8 +142,8 @@ internal static partial class StoreDirectory
             throw new StoreRefusedException($"{directory} is a file, but the store requires a directory.");
         try
         {
-            if (!isReadOnly && !Directory.Exists(directory))
-                Create(directory);
+            if (!isReadOnly)
+                Directory.CreateDirectory(directory);
             var hasDatabase = HasDatabase(directory);
             if (hasDatabase && !isReadOnly)
                 RestrictToOwner(directory);
@@ -185,40 +181,6 @@ internal static partial class StoreDirectory
         }
     }
 
-    /// <summary>
-    /// Makes the entries of a directory durable. This method does nothing on Windows, which has no equivalent call.
-    /// </summary>
-    internal static void SyncDirectory(string directory)
-    {
-        SyncedDirectories?.Add(directory);
-        if (OperatingSystem.IsWindows())
-            return;
-        var descriptor = Libc.open(Encoding.UTF8.GetBytes(directory + '\0'), 0);
-        if (descriptor < 0)
-            throw new IOException(
-                $"The directory {directory} cannot be opened for syncing (errno {Marshal.GetLastPInvokeError()})."
-            );
-        var result = Libc.fsync(descriptor);
-        var error = Marshal.GetLastPInvokeError();
-        _ = Libc.close(descriptor);
-        if (result != 0)
-            throw new IOException($"The directory {directory} cannot be synced (errno {error}).");
-    }
-
-    private static void Create(string directory)
-    {
-        var parent = Path.GetDirectoryName(Path.TrimEndingDirectorySeparator(Path.GetFullPath(directory)));
-        if (parent is null)
-        {
-            Directory.CreateDirectory(directory);
-            return;
-        }
-        if (!Directory.Exists(parent))
-            Create(parent);
-        Directory.CreateDirectory(directory);
-        SyncDirectory(parent);
-    }
-
     // Restricts the directory to its owner, because anyone who can read the store's files can read every value.
     private static void RestrictToOwner(string directory)
     {
@@ -239,7 +201,10 @@ internal static partial class StoreDirectory
     private static SyncMarker? PrepareNew(string directory, bool isReadOnly)
     {
         var names = Directory.EnumerateFileSystemEntries(directory).Select(f => Path.GetFileName(f)).ToList();
-        var unexpectedFile = names.Find(f => !NewStoreFileNames.Contains(f));
+        // Each further attempt to create the database renames the LOG file of the previous attempt.
+        var unexpectedFile = names.Find(f =>
+            !NewStoreFileNames.Contains(f) && !f.StartsWith("LOG.old.", StringComparison.Ordinal)
+        );
         var syncMarker = SyncMarker.Open(directory);
         if (unexpectedFile is null && syncMarker is null or { Number: 0 })
         {
@@ -247,7 +212,7 @@ internal static partial class StoreDirectory
                 return syncMarker;
             RestrictToOwner(directory); // A directory with unrelated files is refused below, and keeps its permissions.
             syncMarker ??= SyncMarker.Create(directory);
-            SyncDirectory(directory);
+            DurableFiles.SyncDirectoryAndAncestors(directory);
             return syncMarker;
         }
         syncMarker?.Dispose();
@@ -262,25 +227,6 @@ internal static partial class StoreDirectory
         );
     }
 
-    private static void WriteSynced(string path, string text)
-    {
-        using var file = File.Create(path);
-        file.Write(Encoding.UTF8.GetBytes(text));
-        file.Flush(flushToDisk: true);
-    }
-
     [GeneratedRegex(@"^(\d{6,}\.(log|sst|blob)|(MANIFEST|OPTIONS)-\d{6,})$")]
     private static partial Regex DatabaseFileRegex();
-
-    private static class Libc
-    {
-        [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-        public static extern int open(byte[] path, int flags);
-
-        [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-        public static extern int fsync(int descriptor);
-
-        [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-        public static extern int close(int descriptor);
-    }
 }

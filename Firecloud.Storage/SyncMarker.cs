@@ -12,6 +12,7 @@
 // lag after a power loss, which only weakens the check.
 using System.Buffers.Binary;
 using System.IO.Hashing;
+using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using Microsoft.Win32.SafeHandles;
 
@@ -48,12 +49,7 @@ internal sealed class SyncMarker : IDisposable
     public static SyncMarker Create(string directory)
     {
         var (path, temporaryPath) = (Path.Combine(directory, FileName), Path.Combine(directory, TemporaryFileName));
-        using (var file = File.OpenHandle(temporaryPath, FileMode.Create, FileAccess.Write))
-        {
-            RandomAccess.Write(file, EncodeSlot(0), 0);
-            RandomAccess.Write(file, EncodeSlot(0), PageBytes);
-            RandomAccess.FlushToDisk(file);
-        }
+        DurableFiles.Write(temporaryPath, [.. EncodeSlot(0), .. new byte[PageBytes - SlotBytes], .. EncodeSlot(0)]);
         File.Move(temporaryPath, path, overwrite: true);
         return new SyncMarker(path);
     }

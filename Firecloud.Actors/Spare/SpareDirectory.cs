@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 
@@ -54,13 +55,9 @@ internal sealed class SpareDirectory(StorageSettings storage)
         if (!storage.IsOnDisk)
             return;
         RequireUnused();
-        using (var file = File.Create(FilePath + ".new"))
-        {
-            file.Write(assignment.Encode());
-            file.Flush(flushToDisk: true);
-        }
+        DurableFiles.Write(FilePath + ".new", assignment.Encode());
         File.Move(FilePath + ".new", FilePath, overwrite: false);
-        StoreDirectory.SyncDirectory(Parent);
+        DurableFiles.SyncDirectoryAndAncestors(Parent);
     }
 
     /// <summary>Deletes the closed store, the stores that it has replaced, and the assignment.</summary>
@@ -75,9 +72,9 @@ internal sealed class SpareDirectory(StorageSettings storage)
         // A previous store would make the next cell assume that this member has lost its state.
         foreach (var directory in StoreDirectory.GetPreviousStores(storage.DataDirectory))
             Directory.Delete(directory, recursive: true);
-        StoreDirectory.SyncDirectory(Parent);
+        DurableFiles.SyncDirectory(Parent);
         File.Delete(FilePath);
-        StoreDirectory.SyncDirectory(Parent);
+        DurableFiles.SyncDirectory(Parent);
     }
 
     /// <summary>

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Files;
+
 namespace Firecloud.Client.Backup;
 
 /// <summary>
@@ -43,19 +45,20 @@ internal sealed class PartialFile : IDisposable
 
     public FileStream Stream { get; }
 
-    /// <summary>Flushes the file to disk and renames it to its final name.</summary>
+    /// <summary>Gives the file its final name. The contents and the name are durable when the method returns.</summary>
     /// <exception cref="BackupFileException">
-    /// The disk is full, or a file with the final name was created in the meantime.
+    /// The disk is full or has failed, or a file with the final name was created in the meantime.
     /// </exception>
     public void Complete(string path)
     {
         try
         {
-            Stream.Flush(flushToDisk: true);
+            DurableFiles.Sync(Stream);
             Stream.Dispose();
             if (File.Exists(path))
                 throw AlreadyExistsError(path);
             File.Move(_path, path, overwrite: false);
+            DurableFiles.SyncDirectoryAndAncestors(Path.GetDirectoryName(_path)!);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

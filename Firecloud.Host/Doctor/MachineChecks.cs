@@ -4,6 +4,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Files;
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Runtime;
@@ -210,7 +211,7 @@ internal static class MachineChecks
                 for (var i = 0; i < SyncCount; i++)
                 {
                     stream.Write(new byte[4096]);
-                    stream.Flush(flushToDisk: true);
+                    DurableFiles.Sync(stream);
                 }
                 if (stopwatch.Elapsed.TotalMilliseconds / SyncCount is > SlowSyncMs and var averageSyncMs)
                 {

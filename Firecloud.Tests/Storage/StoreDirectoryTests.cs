@@ -1,4 +1,5 @@
 // Tests how the store distinguishes a corrupt data directory from other errors, and how it moves a corrupt directory aside.
+using Firecloud.Protocol.Files;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -12,7 +13,7 @@ public sealed class StoreDirectoryTests : IDisposable
 
     public void Dispose()
     {
-        StoreDirectory.SyncedDirectories = null;
+        DurableFiles.SyncedDirectories = null;
         _fixture.Dispose();
     }
 
@@ -124,9 +125,9 @@ public sealed class StoreDirectoryTests : IDisposable
     public async Task Store_does_not_reopen_a_directory_that_is_marked_as_corrupt()
     {
         var store = _fixture.Open();
-        StoreDirectory.SyncedDirectories = [];
+        DurableFiles.SyncedDirectories = [];
         StoreDirectory.MarkCorrupt(_fixture.DataDirectory, "Record of shard 3 is corrupt.");
-        Assert.Equal([_fixture.DataDirectory], StoreDirectory.SyncedDirectories);
+        Assert.Equal([_fixture.DataDirectory], DurableFiles.SyncedDirectories);
         store.SetPromised(0, Make.Ballot(1)); // The store that is already open must remain usable.
         await store.SyncAsync();
         store.Dispose();
@@ -144,9 +145,9 @@ public sealed class StoreDirectoryTests : IDisposable
             .Select(i =>
             {
                 Directory.CreateDirectory(_fixture.DataDirectory);
-                StoreDirectory.SyncedDirectories = [];
+                DurableFiles.SyncedDirectories = [];
                 var name = StoreDirectory.MoveAside(_fixture.DataDirectory + "/", $"reason {i}");
-                Assert.Equal([_fixture.DataDirectory, parent], StoreDirectory.SyncedDirectories);
+                Assert.Equal([_fixture.DataDirectory, parent], DurableFiles.SyncedDirectories);
                 Assert.False(Path.Exists(_fixture.DataDirectory));
                 Assert.Equal($"reason {i}", File.ReadAllText(Path.Combine(name, StoreDirectory.ReasonFileName)));
                 return name;
@@ -168,21 +169,41 @@ public sealed class StoreDirectoryTests : IDisposable
         Assert.Contains(_fixture.DataDirectory, error.Message, StringComparison.Ordinal);
     }
 
-    [Fact]
-    public void Store_syncs_a_new_data_directory_and_its_parent_directories()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Store_syncs_a_new_data_directory_and_its_parent_directories(bool exists)
     {
-        StoreDirectory.SyncedDirectories = [];
+        DurableFiles.SyncedDirectories = [];
         var (parent, grandparent) = (_fixture.DataDirectory, Path.GetDirectoryName(_fixture.DataDirectory)!);
         var directory = Path.Combine(parent, "deep");
+        if (exists)
+            Directory.CreateDirectory(directory);
         _fixture.Open(_fixture.Options with { DataDirectory = directory });
-        Assert.Equal([grandparent, parent, directory], StoreDirectory.SyncedDirectories);
+        Assert.Equal([directory, parent, grandparent], DurableFiles.SyncedDirectories.Take(3));
     }
 
     [Fact]
-    public void StoreDirectory_reports_the_errno_when_a_directory_cannot_be_synced() =>
+    public void Store_opens_after_its_creation_was_interrupted_twice()
+    {
+        StoreDirectory.Prepare(_fixture.DataDirectory)!.Dispose();
+        File.WriteAllText(Path.Combine(_fixture.DataDirectory, "LOG"), "");
+        File.WriteAllText(Path.Combine(_fixture.DataDirectory, "LOG.old.1700000000000000"), "");
+        Assert.False(_fixture.Open().Identity.ReplacesLostStore);
+    }
+
+    [Fact]
+    public void StoreDirectory_syncs_the_rename_of_an_incomplete_store()
+    {
+        Directory.CreateDirectory(_fixture.DataDirectory);
+        DurableFiles.SyncedDirectories = [];
+        StoreDirectory.MoveIncompleteAside(_fixture.DataDirectory);
+        Assert.Equal([Path.GetDirectoryName(_fixture.DataDirectory)!], DurableFiles.SyncedDirectories);
+    }
+
+    [Fact]
+    public void DurableFiles_reports_the_errno_when_a_directory_cannot_be_synced() =>
         Assert.Contains(
             "errno 2",
-            Assert.Throws<IOException>(() => StoreDirectory.SyncDirectory(_fixture.DataDirectory)).Message,
+            Assert.Throws<IOException>(() => DurableFiles.SyncDirectory(_fixture.DataDirectory)).Message,
             StringComparison.Ordinal
         );
 

@@ -86,7 +86,7 @@ internal static class BackupCommands
         return command;
     }
 
-    private static async Task<BackupSummary> BackUpAsync(
+    internal static async Task<BackupSummary> BackUpAsync(
         FirecloudClient client,
         string target,
         int? keep,

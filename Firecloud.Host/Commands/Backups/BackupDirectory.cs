@@ -1,5 +1,4 @@
 using Firecloud.Client.Backup;
-using Firecloud.Storage;
 
 namespace Firecloud.Host.Commands.Backups;
 
@@ -44,8 +43,6 @@ internal static class BackupDirectory
     {
         var (newFile, clusterId) = (new FileInfo(newest.File), newest.Header.ClusterId);
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
-        // Sync the directory first, so that a crash cannot persist the deletions but lose the new backup.
-        StoreDirectory.SyncDirectory(newFile.DirectoryName!);
         // Consider only backups older than the new one, so that concurrent runs cannot delete each other's and leave none.
         var older = newFile
             .Directory!.GetFiles()

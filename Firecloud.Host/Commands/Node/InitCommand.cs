@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
 
@@ -142,9 +143,9 @@ internal static class InitCommand
             var httpPort = FirstHttpPort + colocated.IndexOf(members[i]);
             Directory.CreateDirectory(machineDirectory);
             directories.Add(machineDirectory);
-            File.WriteAllText(Path.Combine(machineDirectory, "secret"), secret);
-            File.WriteAllText(Path.Combine(machineDirectory, "admin-password"), password + "\n");
-            File.WriteAllText(
+            DurableFiles.Write(Path.Combine(machineDirectory, "secret"), secret);
+            DurableFiles.Write(Path.Combine(machineDirectory, "admin-password"), password + "\n");
+            DurableFiles.Write(
                 Path.Combine(machineDirectory, "firecloud.conf"),
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
@@ -169,6 +170,7 @@ internal static class InitCommand
 
                 """
             );
+            DurableFiles.SyncDirectoryAndAncestors(machineDirectory);
         }
     }
 }

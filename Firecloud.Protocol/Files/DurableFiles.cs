@@ -1,0 +1,103 @@
+#pragma warning disable RS0030 // The store and the client share only this project. No state machine may use this folder.
+using System.Runtime.InteropServices;
+using System.Text;
+
+namespace Firecloud.Protocol.Files;
+
+/// <summary>
+/// Makes files survive a power loss. Syncing a file covers only its contents. Its name is durable after its directory is synced.
+/// </summary>
+internal static class DurableFiles
+{
+    private const int NotPermitted = 1; // EPERM
+    private const int Interrupted = 4; // EINTR
+    private const int AccessDenied = 13; // EACCES
+    private const int InvalidArgument = 22; // EINVAL
+    private const int ReadOnlyFileSystem = 30; // EROFS
+
+    /// <summary>If not null, collects the directories that the current thread syncs. Only tests set this field.</summary>
+    [ThreadStatic]
+    internal static List<string>? SyncedDirectories;
+
+    private static int NotSupported => OperatingSystem.IsLinux() ? 95 : 45; // ENOTSUP
+
+    /// <summary>Creates or overwrites a file, and syncs its contents.</summary>
+    public static void Write(string path, ReadOnlySpan<byte> contents)
+    {
+        using var file = File.Create(path);
+        file.Write(contents);
+        Sync(file);
+    }
+
+    /// <summary>Creates or overwrites a UTF-8 text file, and syncs its contents.</summary>
+    public static void Write(string path, string text) => Write(path, Encoding.UTF8.GetBytes(text));
+
+    /// <summary>Makes the contents of a file durable.</summary>
+    /// <exception cref="IOException">The contents may be lost, even if a later sync succeeds.</exception>
+    public static void Sync(FileStream file)
+    {
+        file.Flush();
+        // On Unix, Flush(flushToDisk: true) of .NET 10 returns normally when fsync fails.
+        if (!OperatingSystem.IsWindows())
+            ThrowIfFailed(file.Name, SyncDescriptor((int)file.SafeFileHandle.DangerousGetHandle()));
+        // On macOS, fsync leaves the data in the cache of the drive.
+        if (!OperatingSystem.IsLinux())
+            file.Flush(flushToDisk: true);
+        GC.KeepAlive(file);
+    }
+
+    /// <summary>Makes the entries of a directory durable, except on Windows, which has no equivalent call.</summary>
+    public static void SyncDirectory(string directory) => ThrowIfFailed(directory, TrySyncDirectory(directory));
+
+    /// <summary>Syncs a directory and its ancestors, which another process may have created without syncing them.</summary>
+    public static void SyncDirectoryAndAncestors(string directory)
+    {
+        SyncDirectory(directory);
+        var path = Path.TrimEndingDirectorySeparator(Path.GetFullPath(directory));
+        while ((path = Path.GetDirectoryName(path)) is not null)
+        {
+            var error = TrySyncDirectory(path);
+            if (error is not (NotPermitted or AccessDenied or ReadOnlyFileSystem))
+                ThrowIfFailed(path, error);
+        }
+    }
+
+    private static int TrySyncDirectory(string directory)
+    {
+        SyncedDirectories?.Add(directory);
+        if (OperatingSystem.IsWindows())
+            return 0;
+        var descriptor = open(Encoding.UTF8.GetBytes(directory + '\0'), 0);
+        if (descriptor < 0)
+            return Marshal.GetLastPInvokeError();
+        var error = SyncDescriptor(descriptor);
+        _ = close(descriptor);
+        return error;
+    }
+
+    private static int SyncDescriptor(int descriptor)
+    {
+        while (fsync(descriptor) != 0)
+        {
+            // Some network file systems have no sync operation, especially for directories.
+            if (Marshal.GetLastPInvokeError() is not Interrupted and var error)
+                return error == InvalidArgument || error == NotSupported ? 0 : error;
+        }
+        return 0;
+    }
+
+    private static void ThrowIfFailed(string path, int error)
+    {
+        if (error != 0)
+            throw new IOException($"{path} cannot be synced: {Marshal.GetPInvokeErrorMessage(error)} (errno {error}).");
+    }
+
+    [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int open(byte[] path, int flags);
+
+    [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int fsync(int descriptor);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int close(int descriptor);
+}
