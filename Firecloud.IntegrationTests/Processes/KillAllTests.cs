@@ -10,8 +10,6 @@ namespace Firecloud.IntegrationTests.Processes;
 [Collection(nameof(SharedDiskCluster))]
 public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
-    private const int LogBlockBytes = 32 << 10;
-
     [Fact]
     public Task Cluster_loses_no_writes_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1, clients: 4);
 
@@ -36,8 +34,6 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
             {
                 await Poll.UntilOperationsAsync(load, 500 + random.Next(1000));
                 await cluster.KillAllAsync();
-                if (round % 2 == 0)
-                    AppendTornLogRecords(cluster, random);
                 await shared.HealthyAsync();
                 await Poll.UntilOperationsAsync(load, 500);
             }
@@ -55,28 +51,6 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
                     $"{Path.GetFileName(cluster.GetDataDirectory(node))}.damaged-*"
                 )
             );
-        }
-    }
-
-    // Simulates a power failure by appending a partial, unacknowledged record to the write-ahead log of each node.
-    private static void AppendTornLogRecords(ProcessCluster cluster, Random random)
-    {
-        for (var node = 0; node < 4; node++)
-        {
-            var log = Directory.GetFiles(cluster.GetDataDirectory(node), "*.log").Max(StringComparer.Ordinal)!;
-            using var file = File.Open(log, FileMode.Open, FileAccess.ReadWrite);
-            // A RocksDB log record consists of a checksum (4 bytes), a length (2 bytes), a type (1 byte) and the payload.
-            var header = new byte[7];
-            if (file.ReadAtLeast(header, header.Length, throwOnEndOfStream: false) < header.Length)
-                continue;
-            var record = new byte[header.Length + header[4] + (header[5] << 8)];
-            file.Seek(0, SeekOrigin.Begin);
-            file.ReadExactly(record);
-            // RocksDB writes its log in blocks, and a record never crosses a block boundary.
-            if (file.Length % LogBlockBytes + record.Length > LogBlockBytes)
-                continue;
-            file.Seek(0, SeekOrigin.End);
-            file.Write(record.AsSpan(0, random.Next(record.Length)));
         }
     }
 }

@@ -106,6 +106,10 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         }
     }
 
+    /// <summary>Creates a cluster of four nodes that store their records below a directory, and starts none of them.</summary>
+    public static InProcessCluster CreateStopped(string directory, string settings) =>
+        new([2, 1, 1, 1], settings, directory, "127.0.0.1", spares: 0);
+
     public FirecloudNode Node(int node) => FirecloudNode.Find(System(node))!;
 
     public ActorSystem System(int node) => _systems[node] ?? throw new InvalidOperationException($"Node {node} is down.");
