@@ -20,6 +20,12 @@ public sealed class LocalClusterTests
             string.Join(' ', addresses).Replace("127.0.0.1:", "", StringComparison.Ordinal);
     }
 
+    [Fact]
+    public void Dev_command_disables_the_signal_handlers_of_Akka() =>
+        Assert.All(DevCommand.BuildConfigs(new LocalCluster(), null, null), config =>
+            Assert.False(config.GetBoolean("akka.coordinated-shutdown.run-by-clr-shutdown-hook", true))
+        );
+
     [Theory]
     [InlineData("firecloud.resp.listen", "*:7379")]
     [InlineData("firecloud.storage.data-dir", "data")]
