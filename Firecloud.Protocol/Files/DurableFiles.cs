@@ -71,6 +71,11 @@ internal static class DurableFiles
         if (descriptor < 0)
             return Marshal.GetLastPInvokeError();
         var error = SyncDescriptor(descriptor);
+        // Only F_FULLFSYNC empties the cache of the drive on macOS. Not every file system supports it.
+        const int FullSync = 51;
+        const int IOError = 5;
+        if (OperatingSystem.IsMacOS() && fcntl(descriptor, FullSync) != 0 && Marshal.GetLastPInvokeError() == IOError)
+            error = IOError;
         _ = close(descriptor);
         return error;
     }
@@ -97,6 +102,9 @@ internal static class DurableFiles
 
     [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
     private static extern int fsync(int descriptor);
+
+    [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int fcntl(int descriptor, int command);
 
     [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
     private static extern int close(int descriptor);
