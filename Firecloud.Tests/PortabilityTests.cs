@@ -17,11 +17,15 @@ public sealed class PortabilityTests
     [InlineData(@"\$\{\w+(,|\^|@\w)|&>>|\|&|;;?&", "${a,,}", "Bash 3.2 lacks this syntax.")]
     [InlineData(@"\brealpath\b|\breadlink -", "realpath -m a", "Use absolute_path.")]
     [InlineData(
-        @"\b(?<program>flock|setsid|sha256sum|md5sum|nproc|tac|timeout(?= [-\d""$]))\b",
+        @"(?<![-\w$])(?<program>flock|setsid|sha256sum|md5sum|nproc|tac|timeout(?= [-\d""$]))\b",
         "timeout 5 a",
         "macOS lacks it."
     )]
-    [InlineData(@"\b(sed -\w*[ir]|stat -|date -d|grep -\w*P|du -\w*b|head -n -|find .* -printf)", "sed -i a", "BSD differs.")]
+    [InlineData(
+        @"(?<![-\w])(sed -\w*[ir]|stat -|date -d|grep -\w*P|du -\w*b|head -n -|find .* -printf)",
+        "sed -i a",
+        "BSD differs."
+    )]
     [InlineData(@"\b(cp|mv|rm|mkdir|mktemp|touch) --\w|\btar .*--(sort|mtime|transform)", "tar --sort=name", "BSD lacks it.")]
     [InlineData(@"\bsed [^|]*\\[bstw+?]", @"sed 's/\s//'", "BSD sed lacks this escape sequence.")]
     public void Scripts_use_only_Bash_3_and_the_tools_of_macOS(string pattern, string example, string remedy)
