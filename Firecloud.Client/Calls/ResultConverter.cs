@@ -1,4 +1,3 @@
-using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Calls;
@@ -44,14 +43,15 @@ internal static class ResultConverter
 
     public static ReplaceResult ToReplaceResult(OperationResult result) =>
         new(
-            result.Value is null
-                ? default(StoreValue?)
-                : new StoreValue(ValueFormat.ToDisplayBytes(result.Value, result.ValueKind).ToArray()),
+            result is { Value: { } bytes, ValueKind: ValueKind.String } ? new StoreValue([.. bytes]) : default(StoreValue?),
             result.ValueKnown,
             ToVersion(result)
         )
         {
             PreviousType = (EntryType)ValueKinds.ToType(result.ValueKind),
+            PreviousMembers = result is { Value: { } flat, ValueKind: not ValueKind.String }
+                ? CollectionValue.Decode(flat, result.ValueKind)
+                : null,
         };
 
     public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>

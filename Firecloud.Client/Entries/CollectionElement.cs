@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Client;
 
 /// <summary>An element of a hash, set, sorted set or list, as returned by <see cref="IFirecloudClient.ElementsAsync"/>.</summary>
@@ -9,4 +11,9 @@ public readonly record struct CollectionElement(StoreValue Value)
 
     /// <summary>Gets the score of the member, or null unless the collection is a sorted set.</summary>
     public double? Score { get; init; }
+
+    internal static CollectionElement From(ValueKind type, CollectionMember member) =>
+        type == ValueKind.Hash
+            ? new(member.Value.AsSpan().ToArray()) { Field = new StoreKey(member.Name.AsSpan().ToArray()) }
+            : new(member.Name.AsSpan().ToArray()) { Score = type == ValueKind.SortedSet ? member.Score : null };
 }

@@ -13,13 +13,17 @@ namespace Firecloud.Client;
 /// </param>
 public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 {
-    /// <summary>
-    /// Gets the bytes of a string. For any other type, each call formats the value as the text that <see cref="Text"/> returns;
-    /// use <see cref="GetFields"/>, <see cref="GetMembers"/> or <see cref="GetScores"/> for the exact content.
-    /// </summary>
+    /// <summary>Gets the bytes of a string.</summary>
+    /// <exception cref="InvalidOperationException">The value is a collection.</exception>
     public ReadOnlyMemory<byte> Value
     {
-        get => ValueFormat.ToDisplayBytes(StoredBytes, ValueKind);
+        get =>
+            ValueKind == ValueKind.String
+                ? StoredBytes
+                : throw new InvalidOperationException(
+                    $"The entry has the type {Type}, so it has no string value. Use GetFields, GetMembers or ElementsAsync, "
+                        + "or display it with ToString."
+                );
         init => (StoredBytes, ValueKind) = (value, ValueKind.String);
     }
 
@@ -44,11 +48,11 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// </summary>
     public bool IsSummary => ValueKinds.IsTree(ValueKind);
 
-    /// <summary>
-    /// Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object. If
-    /// <see cref="IsSummary"/> is true, the text has the form <c>(hash, count 5000)</c>.
-    /// </summary>
+    /// <summary>Gets a string decoded as UTF-8 text.</summary>
+    /// <exception cref="InvalidOperationException">The value is a collection.</exception>
     public string Text => Encoding.UTF8.GetString(Value.Span);
+
+    internal ReadOnlyMemory<byte> DisplayBytes => ValueFormat.ToDisplayBytes(StoredBytes, ValueKind);
 
     internal ValueKind ValueKind { get; init; }
 
@@ -67,7 +71,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     public IReadOnlyDictionary<StoreKey, StoreValue> GetFields() =>
         Type == EntryType.Hash
             ? Hashes.GetAllFields(Elements)
-            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Use Value or Text.");
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Check Type first.");
 
     /// <summary>
     /// Returns the members of a set in byte order, or the members of a sorted set in ascending order of score. Each call decodes
@@ -100,14 +104,15 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// <inheritdoc/>
     public override int GetHashCode() => HashCode.Combine(Version, StoredBytes.Length);
 
-    /// <summary>Returns <see cref="Text"/>.</summary>
-    public override string ToString() => Text;
+    /// <summary>
+    /// Formats the value for display: a string as text, a collection as JSON, and a summary as <c>(hash, count 5000)</c>.
+    /// </summary>
+    public override string ToString() => Encoding.UTF8.GetString(DisplayBytes.Span);
 }
 
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
 /// <param name="PreviousValue">
-/// The value before the write, or null if the key did not exist or the cluster has discarded the value. A collection is returned
-/// as JSON, as in <see cref="Entry.Text"/>.
+/// The value before the write, or null if the key did not exist or the cluster has discarded the value.
 /// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
@@ -116,8 +121,38 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
 {
-    /// <summary>Gets the data type of the previous value, which is a string if <see cref="PreviousValue"/> is null.</summary>
+    /// <summary>Gets the string before the write, or null if the key did not exist or the value is not known.</summary>
+    /// <exception cref="InvalidOperationException">The value was a collection. Use <see cref="PreviousElements"/>.</exception>
+    public StoreValue? PreviousValue
+    {
+        get =>
+            PreviousType == EntryType.String
+                ? field
+                : throw new InvalidOperationException(
+                    $"The write was applied, but the previous value has the type {PreviousType}. Use PreviousElements."
+                );
+        init;
+    } = PreviousValue;
+
+    /// <summary>Gets the data type of the previous value, which is a string if there was none.</summary>
     public EntryType PreviousType { get; init; }
+
+    /// <summary>Gets the elements before the write, or null unless the previous value was a collection.</summary>
+    public IReadOnlyList<CollectionElement>? PreviousElements
+    {
+        get => field ??= PreviousMembers?.Select(member => CollectionElement.From((ValueKind)PreviousType, member)).ToArray();
+        init;
+    }
+
+    internal IReadOnlyList<CollectionMember>? PreviousMembers { get; init; }
+
+    // The generated method would throw for a collection.
+    private bool PrintMembers(StringBuilder builder)
+    {
+        builder.Append(PreviousType == EntryType.String ? $"PreviousValue = {PreviousValue}" : $"PreviousType = {PreviousType}");
+        builder.Append(", IsPreviousValueKnown = ").Append(IsPreviousValueKnown).Append(", Version = ").Append(Version);
+        return true;
+    }
 }
 
 /// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>

@@ -61,12 +61,7 @@ internal static class CollectionReads
         await foreach (var chunk in reader.ReadChunksAsync().ConfigureAwait(false))
         {
             foreach (var element in chunk.Elements)
-            {
-                var name = element.Name.AsSpan().ToArray();
-                yield return type == ValueKind.Hash
-                    ? new(element.Value.AsSpan().ToArray()) { Field = new StoreKey(name) }
-                    : new(name) { Score = type == ValueKind.SortedSet ? element.Score : null };
-            }
+                yield return CollectionElement.From(type, element);
         }
     }
 

@@ -1,5 +1,4 @@
 using Firecloud.Client.Calls;
-using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
@@ -32,14 +31,17 @@ internal static class Replacements
             if (!ValueKinds.IsTree(reader.State.ValueKind))
                 continue;
             var type = ValueKinds.ToType(reader.State.ValueKind);
-            var previous = new StoreValue(ValueFormat.ToDisplayBytes(type, elements).ToArray());
             var replace = ClientOperations.CreateConditional(UpdateCondition.VersionEquals, write.Value, expiry) with
             {
                 ExpectedVersion = reader.State.Version,
             };
             result = await store.CallAsync(key, replace, state => state, token).ConfigureAwait(false);
             if (result.Outcome == Outcome.Applied)
-                return new ReplaceResult(previous, true, ResultConverter.ToVersion(result)) { PreviousType = (EntryType)type };
+                return new ReplaceResult(null, true, ResultConverter.ToVersion(result))
+                {
+                    PreviousType = (EntryType)type,
+                    PreviousMembers = elements,
+                };
         }
         throw new FirecloudRefusedException(
             RefusalReason.Busy,

@@ -71,12 +71,12 @@ internal static class Printer
         if (entry is null)
             return bytesOnly ? ExitCodes.NegativeResult : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
         if (bytesOnly)
-            StandardOutput.Write(entry.Value.Span);
+            StandardOutput.Write(entry.DisplayBytes.Span);
         else
             PrintResult(
                 json,
                 ExitCodes.Success,
-                json || Console.IsOutputRedirected ? entry.Value : EscapeValue(entry.Value, Absent),
+                json || Console.IsOutputRedirected ? entry.DisplayBytes : EscapeValue(entry.DisplayBytes, Absent),
                 [("found", true), .. CreateValueFields(entry), ("version", $"{entry.Version}")]
             );
         return ExitCodes.Success;
@@ -103,7 +103,9 @@ internal static class Printer
         PrintPreviousValue(
             result,
             json,
-            result is { IsPreviousValueKnown: true, PreviousValue: null } ? ExitCodes.NegativeResult : ExitCodes.Success
+            result is { IsPreviousValueKnown: true, PreviousMembers: null } && result.PreviousValue is null
+                ? ExitCodes.NegativeResult
+                : ExitCodes.Success
         );
 
     public static int PrintCompareAndSetResult(CompareAndSetResult swap, bool json) =>
@@ -112,7 +114,7 @@ internal static class Printer
             : PrintResult(
                 json,
                 ExitCodes.NegativeResult,
-                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.Value, NoValue)],
+                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.DisplayBytes, NoValue)],
                 [("swapped", false), .. CreateValueFields(swap.Current), ("version", swap.Current?.Version.ToString())]
             );
 
@@ -135,7 +137,7 @@ internal static class Printer
             {
                 var printsValue = entry is null || step.Operation.Kind is OperationKind.Get or OperationKind.Increment;
                 output.WriteByte((byte)'\n');
-                output.Write(printsValue ? EscapeValue(entry?.Value, Absent) : "done"u8);
+                output.Write(printsValue ? EscapeValue(entry?.DisplayBytes, Absent) : "done"u8);
             }
         }
         output.WriteByte((byte)'\n');
@@ -163,7 +165,7 @@ internal static class Printer
             [
                 eventName,
                 key is null ? null : Escaping.Field(key),
-                entry is null ? null : Escaping.Field(entry.Value.Span),
+                entry is null ? null : Escaping.Field(entry.DisplayBytes.Span),
             ];
             WriteLine(string.Join('\t', fields.OfType<string>()));
             return;
@@ -259,24 +261,22 @@ internal static class Printer
 
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
-        ReadOnlyMemory<byte>? previous = replaceResult.PreviousValue?.Bytes.AsMemory();
+        var (type, members) = ((ValueKind)replaceResult.PreviousType, replaceResult.PreviousMembers);
+        ReadOnlyMemory<byte>? previous =
+            type == ValueKind.String ? replaceResult.PreviousValue?.Bytes.AsMemory() : default(Memory<byte>?);
+        var old = CreateJsonField("old", previous);
+        if (members is not null && json)
+            old = ("old", new JsonObject(ValueFormat.ToJsonProperties(type, members).ToDictionary()));
+        else if (members is not null)
+            previous = ValueFormat.ToDisplayBytes(type, members);
         var text = replaceResult.IsPreviousValueKnown
             ? EscapeValue(previous, Absent)
             : Encoding.UTF8.GetBytes(PreviousValueUnknown);
-        (string, JsonNode?)[] type =
-            replaceResult.PreviousType == EntryType.String
-                ? []
-                : [("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType))];
         return PrintResult(
             json,
             code,
             text,
-            [
-                CreateJsonField("old", previous),
-                .. type,
-                ("oldKnown", replaceResult.IsPreviousValueKnown),
-                ("version", $"{replaceResult.Version}"),
-            ]
+            [old, ("oldKnown", replaceResult.IsPreviousValueKnown), ("version", $"{replaceResult.Version}")]
         );
     }
 }

@@ -49,7 +49,7 @@ public sealed class LegacyHashTests(SingleNodeFixture fixture)
     {
         var client = fixture.Remote;
         await new RecordLoader(client, new("restore", null), default).WriteAsync(records.ToAsyncEnumerable());
-        Assert.Equal("""{"a":"1","b":"2"}""", (await client.GetAsync("hash"))!.Text);
+        Assert.Equal("""{"a":"1","b":"2"}""", (await client.GetAsync("hash"))!.ToString());
         Assert.Equal([255], (await client.HashGetAsync("binary", "a"))!.Value.Bytes);
         var text = (await client.GetAsync("text"))!;
         Assert.Equal((EntryType.String, "\0FCHASH\u0001text"), (text.Type, text.Text));

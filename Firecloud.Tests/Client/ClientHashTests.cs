@@ -83,7 +83,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         await redis.ExecuteAsync("HSET", $"{_key} redis", "z", "1", "a", "2");
         await _client.HashSetAsync($"{_key} client", [new("z", "1"), new("a", "2")]);
         var stored = await _client.GetManyAsync([$"{_key} redis", $"{_key} client"]);
-        Assert.Equal(stored[0]!.Value.ToArray(), stored[1]!.Value.ToArray());
+        Assert.Equal(stored[0]!.StoredBytes.ToArray(), stored[1]!.StoredBytes.ToArray());
     }
 
     [Theory]
@@ -100,6 +100,23 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         var entry = (await _client.GetAsync(_key))!;
         Assert.Equal(value, entry.Text);
         Assert.Throws<InvalidOperationException>(entry.GetFields);
+    }
+
+    [Fact]
+    public async Task Hash_cannot_be_put_as_a_string_and_is_returned_exactly_when_it_is_deleted()
+    {
+        byte[] binary = [255];
+        await _client.HashSetAsync(_key, "a", binary);
+        var entry = (await _client.GetAsync(_key))!;
+        await Assert.ThrowsAsync<InvalidOperationException>(() => _client.PutAsync(_key, entry.Text));
+        await Assert.ThrowsAsync<InvalidOperationException>(() =>
+            _client.TransactAsync(async tx => tx.Put(_key, (await tx.GetAsync(_key))!.Value))
+        );
+
+        var deleted = await _client.GetAndDeleteAsync(_key);
+        Assert.Throws<InvalidOperationException>(() => deleted.PreviousValue);
+        Assert.Equal([new CollectionElement(binary) { Field = "a" }], deleted.PreviousElements);
+        Assert.Contains("Hash", $"{deleted}", StringComparison.Ordinal);
     }
 
     [Fact]
@@ -122,7 +139,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         Assert.Equal(":1", await redis.ExecuteAsync("COPY", _key, $"{_key} copy"));
         Assert.Equal(":1", await redis.ExecuteAsync("COPY", $"{_key} copy", _key, "REPLACE"));
         var replaced = await _client.GetAndPutAsync(_key, "text");
-        Assert.Equal((EntryType.Hash, Json), (replaced.PreviousType, replaced.PreviousValue?.Text));
+        Assert.Equal((EntryType.Hash, "1"), (replaced.PreviousType, replaced.PreviousElements!.Single().Value.Text));
         Assert.Equal("+string", await redis.ExecuteAsync("TYPE", _key));
     }
 

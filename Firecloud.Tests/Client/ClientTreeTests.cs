@@ -1,4 +1,3 @@
-using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Client.Keys;
@@ -63,7 +62,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         ];
         Assert.All(entries, entry =>
         {
-            Assert.Equal((EntryType.Hash, 200L, true, Summary), (entry!.Type, entry.Count, entry.IsSummary, entry.Text));
+            Assert.Equal((EntryType.Hash, 200L, true, Summary), (entry!.Type, entry.Count, entry.IsSummary, $"{entry}"));
             Assert.Throws<InvalidOperationException>(entry.GetFields);
         });
         await using var redis = await fixture.Cluster.ConnectAsync();
@@ -241,7 +240,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         Assert.Contains("corrupt", refusal.Message, StringComparison.Ordinal);
     }
 
-    private static int CountFields(ReplaceResult result) => JsonNode.Parse(result.PreviousValue!.Value.Text)!.AsObject().Count;
+    private static int CountFields(ReplaceResult result) => result.PreviousElements!.Count;
 
     private static async Task AssertRefusedAsync(RefusalReason reason, Task operation) =>
         Assert.Equal(reason, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => operation)).Reason);

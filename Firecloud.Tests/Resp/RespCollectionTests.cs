@@ -212,7 +212,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
 
         await using var client = FirecloudClient.For(fixture.Cluster.System(0));
         var entry = (await client.GetAsync("k"))!;
-        Assert.Equal((type, json, members), (entry.Type, entry.Text, string.Join(' ', entry.GetMembers().Select(m => m.Text))));
+        Assert.Equal((type, json, members), (entry.Type, $"{entry}", string.Join(' ', entry.GetMembers().Select(m => m.Text))));
         Assert.Throws<InvalidOperationException>(entry.GetFields);
         if (type == EntryType.SortedSet)
             Assert.Equal(1.5, entry.GetScores()["b"]);

@@ -99,7 +99,7 @@ internal sealed class FirecloudConfigurationSource(
         private static (string, string)[] ToSettings(string name, Entry entry) =>
             entry.Type == EntryType.Hash
                 ? [.. entry.GetFields().Select(f => (name.Length == 0 ? f.Key.Text : $"{name}:{f.Key.Text}", f.Value.Text))]
-                : [(name, entry.Text)];
+                : [(name, entry.ToString())];
 
         // Reads the elements that an event has omitted. Like the watch, the read must outlast the loss of a quorum.
         private async Task<(string, string)[]> ReadSettingsAsync(string name, StoreKey key, CancellationToken stop)
