@@ -172,7 +172,7 @@ public static class FirecloudJson
         return Deserialize(await client.UpdateAsync(key, Apply, cancellationToken).ConfigureAwait(false), type)!;
 
         EntryChange Apply(Entry? entry) =>
-            update(Deserialize(entry, type) is { } current ? current.Value : default) is { } value
+            update(DeserializeForUpdate(entry, type)) is { } value
                 ? EntryChange.Set(Serialize(value, type), expiry)
                 : throw new InvalidOperationException(
                     "The update function returned null. Nothing was written. To delete the key, use UpdateAsync and EntryChange.Delete."

@@ -9,8 +9,8 @@ using System.Text.Json.Serialization.Metadata;
 namespace Firecloud.Client.Json;
 
 /// <summary>Adjusts JSON contracts for the types whose data System.Text.Json would lose without an error.</summary>
-[UnconditionalSuppressMessage("Trimming", "IL2070", Justification = "Trimmed metadata only disables the adjustments.")]
-[UnconditionalSuppressMessage("Trimming", "IL2075", Justification = "Trimmed metadata only disables the adjustments.")]
+[UnconditionalSuppressMessage("Trimming", "IL2070", Justification = "A value that cannot be checked is rejected.")]
+[UnconditionalSuppressMessage("Trimming", "IL2075", Justification = "A value that cannot be checked is rejected.")]
 internal static class JsonContracts
 {
     private const BindingFlags Public = BindingFlags.Instance | BindingFlags.Public;
@@ -24,85 +24,55 @@ internal static class JsonContracts
         typeof(IImmutableStack<>),
     ];
 
-    [ThreadStatic]
-    private static bool _isCopying;
-
     /// <summary>Makes a contract read the properties that it writes, or reject the values that it cannot preserve.</summary>
-    public static void PreventDataLoss(JsonTypeInfo type)
+    /// <param name="type">The contract.</param>
+    /// <param name="hasAllMetadata">False if reflection may omit private fields and the members of derived types.</param>
+    public static void PreventDataLoss(JsonTypeInfo type, bool hasAllMetadata)
     {
         if (type.Kind == JsonTypeInfoKind.None || Nullable.GetUnderlyingType(type.Type) is not null)
             return;
         foreach (var property in type.Properties.Where(IsNeverRead))
             property.Set = FindSetter(property.AttributeProvider);
         // The callbacks run for a value at any depth, but not for a property that is ignored or has its own converter.
-        if (FindLoss(type) is { } loss)
+        if (FindLoss(type, hasAllMetadata) is { } loss)
             type.OnSerializing = type.OnDeserialized = _ => throw CreateError(type.Type, loss);
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
-            type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType());
-        // Copying each value of an object graph would take quadratic time, and would disturb a shared reference resolver.
-        if (type.Options.ReferenceHandler is not null)
-            return;
-        // A type with its own callback prepares its state itself, and may not expect a second call.
-        if (
-            !type.Type.IsAssignableTo(typeof(IJsonOnSerializing))
-            && type.Properties.Any(IsNeverRead)
-            && HasHiddenState(type, type.Type)
-        )
-        {
-            JsonPropertyInfo[] readOnly = [.. type.Properties.Where(IsNeverRead)];
-            // The check follows the serialization, because copying can change the value, for example by consuming an iterator.
-            type.OnSerialized += value => RejectLostScalars(type, readOnly, value);
-        }
+            type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType(), hasAllMetadata);
     }
 
-    // Returns true if a private field is not named after an event, or after a property that is read back or ignored.
-    private static bool HasHiddenState(JsonTypeInfo type, Type? declaring) =>
-        declaring is not null
-        && (
-            declaring
+    // Returns a private field that can hold data, and is not named after a property that is read back or ignored.
+    private static string? FindHiddenField(JsonTypeInfo type, Type? declaring) =>
+        declaring is null
+            ? null
+            : declaring
                 .GetFields(Private)
-                .Where(field => IsOmitted(type, field) && declaring.GetEvent(field.Name) is null)
-                .Select(field => field.Name.TrimStart('_', '<').Split('>')[0])
-                .Except(type.Properties.Where(p => !IsNeverRead(p)).Select(GetMemberName), StringComparer.OrdinalIgnoreCase)
-                .Any() || HasHiddenState(type, declaring.BaseType)
-        );
-
-    // Metadata cannot distinguish a computed property from one that exposes a private field, but a round trip can.
-    private static void RejectLostScalars(JsonTypeInfo type, JsonPropertyInfo[] properties, object value)
-    {
-        if (_isCopying)
-            return;
-        JsonPropertyInfo? lost;
-        _isCopying = true;
-        try
-        {
-            var copy = JsonSerializer.Deserialize(JsonSerializer.SerializeToUtf8Bytes(value, type), type)!;
-            lost = Array.Find(properties, property => IsLost(property.Get!, copy));
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            return; // The application may read the value as another type. Reading it as this type reports the error.
-        }
-        finally
-        {
-            _isCopying = false;
-        }
-        if (lost is not null)
-            throw CreateError(type.Type, DescribeUnreadable(GetMemberName(lost)));
-
-        // The original is read twice, because a property that depends on the time differs without any loss.
-        bool IsLost(Func<object, object?> get, object copy) =>
-            get(value) is (null or IConvertible or IFormattable) and var original
-            && !Equals(original, get(copy))
-            && Equals(original, get(value));
-    }
+                .Where(field =>
+                    IsOmitted(type, field) && !field.FieldType.IsAssignableTo(typeof(Delegate)) && field.FieldType != typeof(Lock)
+                )
+                .Select(field => field.Name.TrimStart('<').Split('>')[0])
+                .ExceptBy(
+                    type.Properties.Where(p => !IsDiscarded(type, p)).Select(GetMemberName),
+                    name => name.TrimStart('_'),
+                    StringComparer.OrdinalIgnoreCase
+                )
+                .FirstOrDefault()
+                ?? FindHiddenField(type, declaring.BaseType);
 
     private static string GetMemberName(JsonPropertyInfo property) =>
         (property.AttributeProvider as MemberInfo)?.Name ?? property.Name;
 
-    private static string DescribeUnreadable(string property) =>
-        $"The property {property} cannot be read back. Add a setter or a constructor parameter, "
-        + "or mark the property with [JsonIgnore].";
+    // The serializer can populate a collection or an object that has no setter, but not a scalar.
+    private static bool IsDiscarded(JsonTypeInfo type, JsonPropertyInfo property) =>
+        IsNeverRead(property)
+        && (
+            property.PropertyType.IsValueType
+            || property.PropertyType == typeof(string)
+            || (
+                property.ObjectCreationHandling
+                ?? type.PreferredPropertyObjectCreationHandling
+                ?? type.Options.PreferredObjectCreationHandling
+            ) != JsonObjectCreationHandling.Populate
+        );
 
     private static bool IsNeverRead(JsonPropertyInfo property) =>
         property is { Get: not null, Set: null, AssociatedParameter: null, IsExtensionData: false }
@@ -120,24 +90,11 @@ internal static class JsonContracts
         {
             FieldInfo field => field.SetValue,
             PropertyInfo { CanWrite: true } property => property.SetValue,
-            PropertyInfo property => FindSetter(FindField(property, $"<{property.Name}>k__BackingField")),
+            PropertyInfo property => FindSetter(property.DeclaringType!.GetField($"<{property.Name}>k__BackingField", Private)),
             _ => null,
         };
 
-    private static FieldInfo? FindField(MemberInfo sibling, string name) =>
-        Array.Find(sibling.DeclaringType!.GetFields(Private), field =>
-            name.Equals(field.Name.TrimStart('_'), StringComparison.OrdinalIgnoreCase)
-        );
-
-    // A read-only collection is usually a view of a private field, whatever the name of that field.
-    private static FieldInfo? FindCollectionField(MemberInfo sibling, Type collection) =>
-        collection == typeof(string) || !collection.IsAssignableTo(typeof(System.Collections.IEnumerable))
-            ? null
-            : Array.Find(sibling.DeclaringType!.GetFields(Private), field =>
-                !field.Name.StartsWith('<') && field.FieldType.IsAssignableTo(collection)
-            );
-
-    private static string? FindLoss(JsonTypeInfo type)
+    private static string? FindLoss(JsonTypeInfo type, bool hasAllMetadata)
     {
         if (type.Kind != JsonTypeInfoKind.Object)
             return type.Type.IsGenericType && Stacks.Contains(type.Type.GetGenericTypeDefinition())
@@ -148,27 +105,25 @@ internal static class JsonContracts
         )
             return $"The field {omitted.Name} is not stored. Make it a property, mark it with [JsonInclude] or [JsonIgnore], "
                 + "or set IncludeFields in the serializer options.";
-        foreach (var property in type.Properties.Where(IsNeverRead))
-        {
-            var member = (MemberInfo)property.AttributeProvider!;
-            var handling = property.ObjectCreationHandling
-                ?? type.PreferredPropertyObjectCreationHandling
-                ?? type.Options.PreferredObjectCreationHandling;
-            if (
-                handling != JsonObjectCreationHandling.Populate
-                && (FindField(member, member.Name) ?? FindCollectionField(member, property.PropertyType)) is { } field
-                && IsOmitted(type, field)
-            )
-                return DescribeUnreadable(member.Name);
-        }
-        return null;
+        // Metadata cannot distinguish a computed property from one that exposes a private field, so the application must.
+        if (type.Properties.FirstOrDefault(property => IsDiscarded(type, property)) is not { } discarded)
+            return null;
+        var unreadable = $"The property {GetMemberName(discarded)} cannot be read back";
+        const string Remedy = "Add a setter or a constructor parameter, or mark a computed property with [JsonIgnore].";
+        return !hasAllMetadata ? $"{unreadable}, and Native AOT hides whether it is computed. {Remedy}"
+            : FindHiddenField(type, type.Type) is { } hidden
+                ? $"{unreadable}, and may depend on the private field {hidden}. {Remedy} "
+                    + "If the field need not be stored, mark the field with [JsonIgnore] instead."
+            : null;
     }
 
     private static bool IsOmitted(JsonTypeInfo type, FieldInfo field) =>
         !IsIgnored(field) && !type.Properties.Any(property => property.Get is not null && GetMemberName(property) == field.Name);
 
-    private static void RejectDerivedMembers(Type declared, Type actual)
+    private static void RejectDerivedMembers(Type declared, Type actual, bool hasAllMetadata)
     {
+        if (actual != declared && !hasAllMetadata)
+            throw CreateError(actual, $"The value is stored as {declared}. Use the actual type, or add [JsonDerivedType].");
         if (actual != declared && GetDataMembers(actual).Except(GetDataMembers(declared)).FirstOrDefault() is { } name)
             throw CreateError(
                 actual,

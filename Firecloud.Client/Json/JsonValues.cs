@@ -12,23 +12,43 @@ internal static class JsonValues
     public const string UsesReflection = "This overload uses reflection. Use the overload that takes a JsonTypeInfo instead.";
 
     private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> AdaptedOptions = [];
+    private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> UpdateOptions = [];
 
     public static byte[] Serialize<T>(T value, JsonTypeInfo<T> type) =>
         FindMistake(value) is { } mistake
             ? throw new ArgumentException($"{mistake} Nothing was written.", nameof(value))
             : JsonSerializer.SerializeToUtf8Bytes(value, Adapt(type));
 
-    public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
+    public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type, bool isForUpdate = false) =>
         entry is null ? null
         : entry.Type != EntryType.String
             ? throw new FirecloudRefusedException(
                 RefusalReason.WrongType,
                 $"The key has the type {entry.Type} instead of a JSON string. Read it with GetAsync."
             )
-        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, Adapt(type))!, entry.Version)
+        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, Adapt(type, isForUpdate))!, entry.Version)
         {
             ExpiresAt = entry.ExpiresAt,
         };
+
+    /// <summary>Deserializes a value that will be written back, which must not drop any of its properties.</summary>
+    public static T? DeserializeForUpdate<T>(Entry? entry, JsonTypeInfo<T> type)
+    {
+        try
+        {
+            return Deserialize(entry, type, isForUpdate: true) is { } current ? current.Value : default;
+        }
+        catch (JsonException e)
+        {
+            _ = Deserialize(entry, type); // Throws if the error has another cause.
+            throw new NotSupportedException(
+                $"The update would drop the stored property {e.Path}, which {typeof(T)} does not declare. Nothing was written. "
+                    + "Keep it with [JsonExtensionData], or drop it with "
+                    + "[JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Skip)].",
+                e
+            );
+        }
+    }
 
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
     public static JsonTypeInfo<T> GetTypeInfo<T>(JsonSerializerOptions? options)
@@ -49,19 +69,25 @@ internal static class JsonValues
     }
 
     // Metadata that the application has built by hand cannot be resolved again, so it is used as it is.
-    private static JsonTypeInfo<T> Adapt<T>(JsonTypeInfo<T> type)
+    private static JsonTypeInfo<T> Adapt<T>(JsonTypeInfo<T> type, bool isForUpdate = false)
     {
         ArgumentNullException.ThrowIfNull(type);
         return type.Options.IsReadOnly && type.Options.TryGetTypeInfo(typeof(T), out var resolved) && resolved == type
-            ? (JsonTypeInfo<T>)AdaptedOptions.GetValue(type.Options, AdaptOptions).GetTypeInfo(typeof(T))
+            ? (JsonTypeInfo<T>)
+                (isForUpdate ? UpdateOptions : AdaptedOptions)
+                    .GetOrAdd(type.Options, AdaptOptions, isForUpdate)
+                    .GetTypeInfo(typeof(T))
             : type;
     }
 
-    private static JsonSerializerOptions AdaptOptions(JsonSerializerOptions options)
+    private static JsonSerializerOptions AdaptOptions(JsonSerializerOptions options, bool isForUpdate)
     {
         var adapted = new JsonSerializerOptions(options)
         {
-            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(JsonContracts.PreventDataLoss),
+            UnmappedMemberHandling = isForUpdate ? JsonUnmappedMemberHandling.Disallow : options.UnmappedMemberHandling,
+            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(type =>
+                JsonContracts.PreventDataLoss(type, hasAllMetadata: RuntimeFeature.IsDynamicCodeSupported)
+            ),
         };
         // A generated context that does not configure names would ignore every property that the reflection overloads write.
         if (

@@ -1,6 +1,8 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using System.Text.Json.Serialization.Metadata;
 using Firecloud.Client;
+using Firecloud.Client.Json;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -108,6 +110,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     [Fact]
     public async Task PutJson_rejects_a_value_that_would_be_read_back_differently()
     {
+        var preserving = new JsonSerializerOptions { ReferenceHandler = ReferenceHandler.Preserve };
         (string Reason, Func<Task> Write)[] cases =
         [
             ("field Amount", () => _client.PutJsonAsync(_key, new Mixed())),
@@ -116,7 +119,9 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("property Lines", () => _client.PutJsonAsync(_key, new Receipt())),
             ("property Total", () => _client.PutJsonAsync(_key, new[] { new Tally().Add(5) })),
             ("property Total", () => _client.UpdateJsonAsync(_key, _ => new Tally().Add(5), OrderContext.Default.Tally)),
-            ("property Sign", () => _client.PutJsonAsync(_key, System.Numerics.BigInteger.One)),
+            ("field _sign", () => _client.PutJsonAsync(_key, System.Numerics.BigInteger.One)),
+            ("property Total", () => _client.PutJsonAsync(_key, new Tally().Add(5), options: preserving)),
+            ("property Total", () => _client.PutJsonAsync(_key, new NotifiedTally())),
             ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
             ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
         ];
@@ -128,7 +133,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task PutJson_accepts_computed_properties_of_a_type_with_private_fields()
+    public async Task PutJson_accepts_computed_properties_of_a_type_whose_private_fields_are_ignored()
     {
         await _client.PutJsonAsync(_key, new Person { Name = "Ada" });
         Assert.Equal(3, (await _client.GetJsonAsync<Person>(_key))!.Value.Length);
@@ -147,6 +152,34 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     }
 
     [Fact]
+    public async Task Json_operations_drop_a_stored_property_only_if_the_type_permits_it()
+    {
+        await _client.PutAsync(_key, """{"count":1,"total":5}""");
+        await Assert.ThrowsAsync<NotSupportedException>(() => _client.GetJsonAsync<Tally>(_key));
+        var error = await Assert.ThrowsAsync<NotSupportedException>(() => _client.UpdateJsonAsync<Order>(_key, order => order!));
+        Assert.Contains("$.total", error.Message, StringComparison.Ordinal);
+        await _client.UpdateJsonAsync<Keeping>(_key, value => value! with { Count = 2 });
+        Assert.Equal("""{"count":2,"total":5}""", (await _client.GetAsync(_key))!.Text);
+        await _client.UpdateJsonAsync<Dropping>(_key, value => value!);
+        Assert.Equal("""{"count":2}""", (await _client.GetAsync(_key))!.Text);
+    }
+
+    [Fact]
+    public void JsonContracts_reject_the_values_that_they_cannot_check_with_Native_AOT()
+    {
+        var resolver = new DefaultJsonTypeInfoResolver
+        {
+            Modifiers = { type => JsonContracts.PreventDataLoss(type, hasAllMetadata: false) },
+        };
+        var options = new JsonSerializerOptions { TypeInfoResolver = resolver };
+        Assert.NotEmpty(JsonSerializer.Serialize(Tea, options.GetTypeInfo(typeof(Order))));
+        Assert.Throws<NotSupportedException>(() => JsonSerializer.Serialize(new Login(), options.GetTypeInfo(typeof(Login))));
+        Assert.Throws<NotSupportedException>(() =>
+            JsonSerializer.Serialize(new NotifiedTally(), options.GetTypeInfo(typeof(IJsonOnSerializing)))
+        );
+    }
+
+    [Fact]
     public async Task PutJson_does_not_treat_an_event_as_hidden_state()
     {
         await _client.PutJsonAsync(_key, new Login { Password = "secret" });
@@ -155,6 +188,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
 
     internal class Feed
     {
+        [JsonIgnore]
         private bool? _cached;
 
         public IEnumerable<int>? Items { get; init; }
@@ -181,7 +215,21 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         public void Notify() => Changed?.Invoke(this, EventArgs.Empty);
     }
 
-    internal sealed class Tally
+    internal sealed class NotifiedTally : Tally, IJsonOnSerializing
+    {
+        public void OnSerializing() => Add(1);
+    }
+
+    [JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Skip)]
+    internal sealed record Dropping(int Count);
+
+    internal sealed record Keeping(int Count)
+    {
+        [JsonExtensionData]
+        public Dictionary<string, object>? Others { get; set; }
+    }
+
+    internal class Tally
     {
         private int _sum;
 
@@ -197,6 +245,8 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     internal sealed class Person
     {
         private static int _clock;
+
+        [JsonIgnore]
         private int? _cached;
 
         public string Name { get; init; } = "";
