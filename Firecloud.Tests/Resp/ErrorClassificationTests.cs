@@ -14,6 +14,10 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("SET @ x;INCRBYFLOAT @ 1")]
     [InlineData("HSET @ f x;HINCRBYFLOAT @ f 1")]
     [InlineData("INCRBYFLOAT @ nan")]
+    [InlineData("INCRBYFLOAT @ inf")]
+    [InlineData("HINCRBYFLOAT @ f -inf")]
+    [InlineData("HSET @ f inf;HINCRBYFLOAT @ f 1")]
+    [InlineData("SETRANGE @ 600000000 x")]
     [InlineData("SET @ x NOSUCH")]
     [InlineData("SET @ x EX 0")]
     [InlineData("SET @ x IFDEQ 1")]
@@ -33,7 +37,6 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
 
     [Theory]
     [InlineData("INCRBYFLOAT @ 1e29")]
-    [InlineData("INCRBYFLOAT @ inf")]
     [InlineData("INCRBYFLOAT @ 0x10")]
     [InlineData("SET @ 1e30;INCRBYFLOAT @ 1")]
     [InlineData("SET @ 1e28;INCRBYFLOAT @ 1e28")]

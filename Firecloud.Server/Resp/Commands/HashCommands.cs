@@ -201,7 +201,7 @@ internal static class HashCommands
     {
         const string NotAFloat = "ERR hash value is not a float";
         if (!Decimals.TryRead(call[3], out _))
-            return Fail(RespFloats.GetIncrementError(call[3], RespErrors.NotAFloat));
+            return Fail(RespFloats.GetIncrementError(call[3], RespErrors.NotAFloat, RespFloats.InfiniteIncrement));
         return UpdateFields(
             call,
             UpdateChange.HashAddDecimal,

@@ -35,8 +35,8 @@ internal static class ServerCommands
                 "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
             Differences =
                 "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
-                + "every node accepts writes. `INFO keyspace` counts like DBSIZE, but other forms of INFO do not wait for "
-                + "the replicas to agree. `avg_ttl` is always 0.",
+                + "every node accepts writes. `INFO keyspace` returns the counters of the replicas, which are "
+                + "estimates during writes and shard moves. `avg_ttl` is always 0.",
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -74,9 +74,7 @@ internal static class ServerCommands
                 "The count includes every completed write if the replicas of a quorum agree within about 250 ms. "
                 + "Otherwise, for example under continuous writes, it is the count of one replica. An expired key counts "
                 + "until it is removed, about one second later.",
-            Differences =
-                "The command is not allowed inside a transaction. In a cluster with cells, a key that is moving can be "
-                + "counted twice.",
+            Differences = "The command is not allowed inside a transaction. While shards move between cells, it reads all keys.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -95,8 +93,12 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
+        // The counters of both cells include the keys that a move has already copied.
+        var isMoving =
+            call.Server.Node.Cells.Placement is { HasOtherCells: true } placement
+            && placement.Map.Shards.Any(shard => shard.Source is not null);
         var count =
-            ranges.User.Prefixes.Count > 0
+            ranges.User.Prefixes.Count > 0 || isMoving
                 ? (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count
                 : (await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true)).Keys;
         return writer => writer.Integer(count);

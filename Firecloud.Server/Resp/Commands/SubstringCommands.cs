@@ -73,8 +73,9 @@ internal static class SubstringCommands
         // An empty argument leaves the value unchanged, so the command only returns the current length.
         if (call[3].Length == 0)
             return RespondWithLength(call.Submit(call[1], Operation.Get));
-        if (offset > int.MaxValue)
-            return Fail(ValueTooLong(call));
+        const int MaxRedisStringBytes = 512 << 20;
+        if (offset > MaxRedisStringBytes - call[3].Length)
+            return Fail("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
         var update = new Update { Change = UpdateChange.SetRange, Offset = (int)offset };
         return RespondWithNewLength(call, call.Submit(call[1], Operation.FromUpdate(update, call[3])));
     }

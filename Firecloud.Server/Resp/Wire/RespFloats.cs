@@ -11,6 +11,9 @@ internal static partial class RespFloats
         "ERR Firecloud supports only decimal numbers from -1e28 to 1e28 as the value, the increment and the result. "
         + "Use a smaller number in decimal notation.";
 
+    public const string InfiniteResult = "ERR increment would produce NaN or Infinity";
+    public const string InfiniteIncrement = "ERR value is NaN or Infinity";
+
     private const string UnsupportedScore =
         "ERR Firecloud supports only scores in decimal notation without leading white space. Convert the score in the client.";
 
@@ -20,8 +23,11 @@ internal static partial class RespFloats
     /// <summary>Returns the error for an operand of INCRBYFLOAT or HINCRBYFLOAT that could not be added.</summary>
     /// <param name="text">The operand.</param>
     /// <param name="redisError">The error of Redis for a text that is not a number.</param>
-    public static string GetIncrementError(ReadOnlySpan<byte> text, string redisError) =>
-        text.Length <= MaxBytes && Number().IsMatch(Encoding.Latin1.GetString(text)) ? UnsupportedIncrement : redisError;
+    /// <param name="infinityError">The error of Redis for an infinite operand.</param>
+    public static string GetIncrementError(ReadOnlySpan<byte> text, string redisError, string infinityError = InfiniteResult) =>
+        text.Length > MaxBytes || !Number().IsMatch(Encoding.Latin1.GetString(text)) ? redisError
+        : text.ContainsAny("iI"u8) ? infinityError
+        : UnsupportedIncrement;
 
     /// <summary>Returns the error for a score or a weight that <see cref="RespScore"/> has rejected.</summary>
     /// <inheritdoc cref="GetIncrementError" path="/param"/>
