@@ -73,7 +73,7 @@ internal enum SubscriptionQueryKind : byte
 /// <param name="Kind">The kind of the result.</param>
 internal sealed record SubscriptionQuery(ulong Nonce, SubscriptionQueryKind Kind)
 {
-    /// <summary>Gets the name of the user whose patterns are listed.</summary>
+    /// <summary>Gets the name of the user whose patterns are listed, or are counted as subscribers of one channel.</summary>
     public string User { get; init; } = "";
 
     /// <summary>Gets the names to list.</summary>

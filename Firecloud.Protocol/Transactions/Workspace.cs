@@ -166,9 +166,12 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return context.Rules.Groups.HasChanged(watched, entry.Read, entry.HasChanges);
     }
 
-    /// <summary>Returns the committed version of a key if the given evaluation was the last to write it, or none.</summary>
-    public RecordVersion GetVersionWrittenBy(int commandNumber, Key key) =>
-        _entries[key] is var entry && entry.LastWriter == commandNumber ? entry.NewVersion : RecordVersion.None;
+    /// <summary>Returns the committed version of a key if the given evaluation was the last to write it, or null.</summary>
+    /// <remarks>A deleted key has the version none, because its tombstone receives a version only when it is unlocked.</remarks>
+    public RecordVersion? GetVersionWrittenBy(int commandNumber, Key key) =>
+        !_entries.TryGetValue(key, out var entry) || entry.LastWriter != commandNumber || !entry.HasChanges ? null
+        : entry.Changes.Current.Value is null ? RecordVersion.None
+        : entry.NewVersion;
 
     /// <summary>Assigns a command to a part and adds its keys. Returns false if it must wait for the next transaction.</summary>
     internal bool TryDeclare(GroupCommand command)

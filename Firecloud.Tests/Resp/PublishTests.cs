@@ -4,6 +4,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Scripts;
 using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -225,6 +226,28 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         Assert.Equal(Message("cheap", "hi"), await subscriber.ReadAsync());
         Assert.Null(await attacker.ReadAsync());
     }
+
+    [Fact]
+    public async Task Script_counts_the_same_receivers_as_PUBLISH()
+    {
+        await using RespTestClient client = await ConnectAsync("app", 0),
+            channel = await ConnectAsync("reader", 1, "SUBSCRIBE", "tally"),
+            ownPattern = await ConnectAsync("app", 2, "PSUBSCRIBE", "tal*"),
+            mismatch = await ConnectAsync("app", 0, "PSUBSCRIBE", "tal*x"),
+            otherPattern = await ConnectAsync("reader", 2, "PSUBSCRIBE", "tal*");
+        Assert.Equal([":2", ":2"], await RunAsync(client, "PUBLISH tally 1;EVAL return(redis.call('PUBLISH','tally',1)) 0"));
+    }
+
+    [Theory]
+    [InlineData("redis.call('PUBLISH', 'c', redis.call('GET', 'k')) return redis.status_reply('OK')", false)]
+    [InlineData("if redis.call('del', 'k') == 1 then redis.call(ARGV[1], 'c', 1); redis.pcall('publish', 'c', 2) end", false)]
+    [InlineData("return redis.call('publish', 'c', 1)", true)]
+    [InlineData("local n = -- (comment)\n redis.call('PUB' .. 'LISH', 'c', 1)", true)]
+    [InlineData("return { 1; redis.pcall(ARGV[1], 'c', 1) }", true)]
+    [InlineData("local call = redis.call", true)]
+    [InlineData("return _G['redis'].call('PUBLISH', 'c', 1)", true)]
+    public void Script_needs_the_receiver_count_unless_it_certainly_discards_it(string text, bool expected) =>
+        Assert.Equal(expected, Script.Translate(Make.Bytes(text)).MayUseReceiverCount);
 
     [Fact]
     public async Task Node_ignores_messages_from_a_sender_that_is_not_a_member()

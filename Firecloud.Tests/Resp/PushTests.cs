@@ -161,6 +161,42 @@ public sealed class PushTests
     }
 
     [Fact]
+    public async Task Tracking_covers_the_undeclared_keys_that_a_script_reads()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using RespTestClient client = await cluster.ConnectAsync(0, 3),
+            other = await cluster.ConnectAsync();
+        await ExpectAsync(client, "CLIENT TRACKING ON", "+OK");
+        Assert.Equal("nil", await client.ExecuteAsync("EVAL", "return redis.call('GET', 'k')", "0"));
+        await other.ExecuteAsync("SET", "k", "1");
+        Assert.Equal(Invalidation("k"), await client.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Tracking_with_NOLOOP_suppresses_the_writes_of_transactions_scripts_and_pipelines()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using RespTestClient client = await cluster.ConnectAsync(0, 3),
+            watcher = await cluster.ConnectAsync(0, 3);
+        await ExpectAsync(client, "CLIENT TRACKING ON BCAST NOLOOP", "+OK");
+        await ExpectAsync(watcher, "CLIENT TRACKING ON BCAST", "+OK");
+        await ExpectAsync(client, "MULTI;SET a 1;SET b 1;EXEC", "+OK", "+QUEUED", "+QUEUED", "[+OK, +OK]");
+        await WaitForEventsAsync("a", "b");
+        Assert.Equal("nil", await client.ExecuteAsync("EVAL", "redis.call('MSET', 'c', 1, 'd', 1)", "0"));
+        await WaitForEventsAsync("c", "d");
+        await ExpectAsync(client, "DEL a b;DEL c;DEL d", ":2", ":1", ":1");
+        await WaitForEventsAsync("a", "b", "c", "d");
+        await watcher.ExecuteAsync("SET", "marker", "1");
+        Assert.Equal(Invalidation("marker"), await client.ReadAsync());
+
+        async Task WaitForEventsAsync(params string[] keys)
+        {
+            for (var missing = keys.Select(Invalidation).ToHashSet(); missing.Count > 0; )
+                missing.Remove((await watcher.ReadAsync())!);
+        }
+    }
+
+    [Fact]
     public void EnableKeepAlive_limits_the_time_for_which_data_may_stay_unacknowledged()
     {
         if (!OperatingSystem.IsLinux())

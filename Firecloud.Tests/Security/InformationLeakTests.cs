@@ -231,6 +231,16 @@ public sealed class InformationLeakTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Audit_log_records_only_the_denials_of_the_last_run_of_a_script()
+    {
+        using var inbox = SubscribeToLog();
+        await using var app = await LogInAsync("clients");
+        const string Eval = "EVAL redis.pcall('GET',redis.call('GET','app:p')or(ARGV[1])) 0";
+        await RunAsync(app, $"{Eval} a;MULTI;{Eval} b;EXEC;SET app:p app:q;{Eval} x;PING");
+        Assert.Equal(["GET a", "GET b"], ReadLog(inbox).SelectMany(line => line.Split(" was refused ").Skip(1)));
+    }
+
+    [Fact]
     public async Task Audit_log_records_denials_on_every_listener_at_the_default_level()
     {
         using var inbox = SubscribeToLog();

@@ -47,7 +47,7 @@ internal static class ClientCommand
             Differences =
                 "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect, because Firecloud never evicts. "
                 + "TRACKING requires RESP3 and does not support REDIRECT. A client's own write command invalidates its keys before the response, even if the command changes nothing. "
-                + "NOLOOP suppresses only writes that replace or delete the whole value, such as a plain SET or DEL outside a transaction. PAUSE, UNPAUSE and UNBLOCK are not supported.",
+                + "NOLOOP suppresses only writes that replace or delete the whole value, such as a plain SET or DEL. PAUSE, UNPAUSE and UNBLOCK are not supported.",
             Run = call =>
                 call.Count > 2 && call.Is(1, "TRACKING") ? TrackingCommands.TrackAsync(call) : Task.FromResult(Run(call)),
         },

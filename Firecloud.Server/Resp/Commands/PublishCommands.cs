@@ -21,7 +21,7 @@ internal static class PublishCommands
             Atomicity =
                 "The message is delivered at most once, after the connection's earlier commands have taken effect. Transactions and scripts that write the same key deliver their messages in commit order.",
             Differences =
-                "The count omits the pattern subscriptions of other users and the subscribers at nodes that do not respond. In a script, the count includes only this node's subscribers of the channel. "
+                "The count omits the pattern subscriptions of other users and the subscribers at nodes that do not respond. "
                 + "A message is limited like a value (firecloud.limits.value). Channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.",
             Plan = Publish,
         },

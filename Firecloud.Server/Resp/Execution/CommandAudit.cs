@@ -31,6 +31,7 @@ internal static class CommandAudit
             foreach (var command in commands)
                 Log(command, error ?? "EXECABORT");
         }
+        (call.Command as ScriptInvocation)?.AuditDeferredDenials();
         if (!IsAudited(call) && !(IsDenial(call.Rejection ?? error) && call.Server.Audit.Kind != AuditKind.Off))
             return;
         // A rejected command has certainly not run, even if its connection closed before the response was sent.

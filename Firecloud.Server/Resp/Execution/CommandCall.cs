@@ -45,6 +45,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets or sets the commands of an EXEC that have not yet been written to the audit log.</summary>
     public IReadOnlyList<CommandCall>? Queued { get; set; }
 
+    /// <summary>True if CLIENT TRACKING applies to the keys that the command reads.</summary>
+    public bool TracksReads { get; set; }
+
     /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
     public bool IsInScript { get; init; }
 

@@ -18,14 +18,29 @@ internal static class CommandTracking
             return;
         foreach (var read in transaction?.Calls ?? [call])
         {
-            if (read.Spec.Flags.HasFlag(CommandFlags.ReadOnly) || read.Spec.RunsScript)
+            read.TracksReads = read.Spec.Flags.HasFlag(CommandFlags.ReadOnly) || read.Spec.RunsScript;
+            if (read.TracksReads)
                 tracking.OnRead(read.Spec.Keys.GetKeys(read.Arguments));
         }
     }
 
     /// <inheritdoc cref="ClientTracking.WriteOwnInvalidations" path="/summary"/>
-    public static void WriteOwnInvalidations(CommandCall call, RespWriter writer) =>
-        call.Client.Notifications.Tracking?.WriteOwnInvalidations(GetWrites(call), call.Queued is not null, writer);
+    public static void WriteOwnInvalidations(CommandCall call, RespWriter writer)
+    {
+        if (call.Client.Notifications.Tracking is not { } tracking)
+            return;
+        foreach (var command in tracking.HasOwnDeletes && !call.IsRejected ? call.Queued ?? [call] : [])
+        {
+            byte[][] keys = [.. command.Spec.Keys.GetKeys(command.Arguments)];
+            var mayUseAnyKey =
+                command.Command is ScriptInvocation { Script.UsesUndeclaredKeys: true }
+                || (keys.Length == 0 && command.Spec.Flags.HasFlag(CommandFlags.ReadOnly));
+            tracking.ForgetOwnDeletes(mayUseAnyKey ? null : keys);
+        }
+        if (call.Command?.OwnChanges is { } changes)
+            tracking.OnCommitted(changes);
+        tracking.WriteOwnInvalidations(GetWrites(call), call.Queued is not null, writer);
+    }
 
     private static IEnumerable<byte[]>[] GetWrites(CommandCall call) =>
         call.IsRejected ? []

@@ -72,5 +72,9 @@ internal sealed class ExecCommand : StoreCommand
     }
 
     /// <inheritdoc/>
+    public override IEnumerable<Key> GetOwnWrites(bool isNoLoop) =>
+        isNoLoop ? _commands.SelectMany(command => command.GetOwnWrites(isNoLoop: true)) : [];
+
+    /// <inheritdoc/>
     public override void ReleaseResults() => _commands.ForEach(command => command.ReleaseResults());
 }

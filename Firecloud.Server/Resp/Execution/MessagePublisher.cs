@@ -11,7 +11,7 @@ internal sealed class PendingMessage(IClientContext client, ChannelMessage messa
 
     public ChannelMessage Message => message;
 
-    /// <summary>Gets or sets the number of receivers in the cluster, or null if the message has not been sent.</summary>
+    /// <summary>Gets or sets the number of receivers in the cluster, or null if they have not been counted.</summary>
     public int? Receivers { get; set; }
 }
 

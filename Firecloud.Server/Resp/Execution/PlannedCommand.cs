@@ -22,7 +22,6 @@ internal sealed class PlannedCommand : StoreCommand
     private readonly ResponseWriter _planned;
     private ResponseWriter _response;
     private Operation? _interrupted; // The operation for which TryRun has last returned a phase.
-    private (Workspace Workspace, int Number)? _evaluation; // Kept only for a client that tracks keys.
 
     /// <param name="call">The command, which has been planned or rejected.</param>
     public PlannedCommand(CommandCall call)
@@ -126,8 +125,6 @@ internal sealed class PlannedCommand : StoreCommand
         var selectedBytes = workspace.SelectedBytes - selectedBefore;
         valueBytes += selectedBytes == 0 ? 0 : Math.Max(selectedBytes, workspace.PageBytes - pagesBefore);
         _response = _planned;
-        if (!IsInExec && Call.Client.Notifications.Tracking is not null)
-            _evaluation = (workspace, workspace.CommandNumber);
         var isLarge = selectedBytes >= MinCompactedBytes;
         var storesElements = isLarge && hasDependentWrite; // Such a command usually responds with a number.
         // The response of PUBLISH contains the number of receivers, which is known only after the commit.
@@ -151,33 +148,12 @@ internal sealed class PlannedCommand : StoreCommand
     }
 
     /// <inheritdoc/>
-    public override void ReleaseWorkspace()
-    {
-        // Tracking recognizes the client's own writes by their versions.
-        if (Result is { Kind: ResultKind.Done } && _evaluation is var (workspace, number))
-        {
-            foreach (var request in GetTrackedRequests())
-                request.Result = request.Result with { Version = workspace.GetVersionWrittenBy(number, request.Key) };
-        }
-        _evaluation = null;
-    }
-
-    /// <inheritdoc/>
-    public override void SetResponse(in OperationResult result)
-    {
-        base.SetResponse(result);
-        if (result.Kind != ResultKind.Done || Call.Client.Notifications.Tracking is not { } tracking)
-            return;
-        foreach (var request in GetTrackedRequests())
-            tracking.OnSubmitted(request);
-    }
-
-    private IEnumerable<RespRequest> GetTrackedRequests()
+    public override IEnumerable<Key> GetOwnWrites(bool isNoLoop)
     {
         for (var request = Call.FirstRequest; request is not null; request = request.Next)
         {
-            if (request is { CreateOperation: null, Operation.DeletesKey: false })
-                yield return request;
+            if (isNoLoop ? request.ReplacesValue : request is { CreateOperation: null, Applied: true, Operation.IsRead: false })
+                yield return request.Key;
         }
     }
 

@@ -89,6 +89,7 @@ internal sealed class RespPipeline : Pipeline
             if (workspace != _workspace)
                 ChangeWorkspace(workspace);
             _evaluated.Add(command);
+            command.Number = workspace.CommandNumber;
             Retain(command, 0, 0);
             if (Client.Account.Flow.IsClosed)
                 throw new OperationCanceledException();
@@ -166,11 +167,26 @@ internal sealed class RespPipeline : Pipeline
     {
         foreach (var command in _evaluated)
         {
-            command.ReleaseWorkspace();
+            RecordOwnChanges(command);
             command.Retained = (command.Retained.ResponseBytes, 0);
         }
         _evaluated.Clear();
         (_workspace, _writtenBytes) = (workspace, 0);
+    }
+
+    // Tracking recognizes the client's own writes by their versions.
+    private void RecordOwnChanges(StoreCommand command)
+    {
+        if (
+            Client.Notifications.Tracking is not { } tracking
+            || command is not { OwnChanges: null, Result: { Kind: ResultKind.Done, Outcome: Outcome.Applied } }
+        )
+            return;
+        foreach (var key in command.GetOwnWrites(tracking.IsNoLoop))
+        {
+            if (_workspace!.GetVersionWrittenBy(command.Number, key) is { } version)
+                (command.OwnChanges ??= []).Add((key, version));
+        }
     }
 
     private void Retain(StoreCommand command, long responseBytes, long writtenBytes)

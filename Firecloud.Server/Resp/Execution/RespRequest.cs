@@ -22,6 +22,10 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     /// <summary>True if the operation completed and was applied.</summary>
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
 
+    /// <summary>True if the operation has replaced or deleted the whole value, independently of other results.</summary>
+    public bool ReplacesValue =>
+        CreateOperation is null && Applied && Operation is { Kind: OperationKind.Put } or { DeletesKey: true };
+
     /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
     public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(spec.Name, Result);
 

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Access;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -13,12 +14,15 @@ internal sealed class ScriptInvocation : StoreCommand
 {
     private const int FirstKeyIndex = 3;
 
+    // Further denials are audited immediately, because the memory of the deferred ones is not charged to the client.
+    private const int MaxDeferredDenialBytes = 8 * 1024;
+
     private readonly int _keyCount;
     private readonly HashSet<Key> _declaredKeys = [];
-    private HashSet<int>? _auditedDenials;
+    private Denials? _denials;
 
     // The run itself is not kept, because it refers to all values of the workspace.
-    private (byte[] Response, List<PendingMessage> Messages) _lastRun;
+    private (byte[] Response, List<PendingMessage> Messages, HashSet<Key>? ReplacedKeys) _lastRun;
 
     /// <param name="call">The command, whose declared keys have been authorized.</param>
     /// <param name="script">The script.</param>
@@ -77,11 +81,12 @@ internal sealed class ScriptInvocation : StoreCommand
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
         DeadlineMs = Call.Server.Time.MonotonicMs() + Call.Server.Node.Settings.RequestTimeoutMs;
+        _denials?.DiscardDeferred();
         var run = new ScriptRun(this, workspace);
         try
         {
             await run.ExecuteAsync();
-            (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages), run.WrittenKeys);
+            (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages, run.ReplacedKeys), run.WrittenKeys);
             Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
             // A connection that ends closes its flow and then audits the written keys. It may have missed those of this run.
             Interlocked.MemoryBarrier();
@@ -95,22 +100,19 @@ internal sealed class ScriptInvocation : StoreCommand
     }
 
     /// <summary>Audits a command of the script if the user may not run it, because the script can hide the error.</summary>
-    public void AuditIfDenied(CommandCall command)
+    /// <param name="command">The command.</param>
+    /// <param name="isSpeculative">True if the run has guessed a key, so that it may be discarded.</param>
+    public void AuditIfDenied(CommandCall command, bool isSpeculative)
     {
-        if (CommandRules.GetRejectionReason(command) is var error && !CommandAudit.IsDenial(error))
-            return;
-        // Each run of the script repeats its denials. The hash has a random seed, so a client cannot provoke a collision.
-        var hash = new HashCode();
-        hash.Add(command.Spec.Name);
-        foreach (var argument in CommandAudit.GetArguments(command))
-        {
-            hash.Add(argument.Length);
-            hash.AddBytes(argument);
-        }
-        _auditedDenials ??= [];
-        if (_auditedDenials.Count >= AuditWriter.MaxRefusalsPerPrincipal || _auditedDenials.Add(hash.ToHashCode()))
-            CommandAudit.Log(command, error);
+        if (Call.Server.Audit.Kind != AuditKind.Off && CommandAudit.IsDenial(CommandRules.GetRejectionReason(command)))
+            (_denials ??= new Denials(Call)).Add(command.Spec.Name, CommandAudit.GetArguments(command), isSpeculative);
     }
+
+    /// <summary>Audits the speculative denials of the last run.</summary>
+    public void AuditDeferredDenials() => _denials?.LogDeferred();
+
+    /// <inheritdoc/>
+    public override IEnumerable<Key> GetOwnWrites(bool isNoLoop) => _lastRun.ReplacedKeys ?? [];
 
     /// <summary>Returns the refusal of a script whose deadline has passed.</summary>
     public OperationResult CreateTimeout() =>
@@ -121,11 +123,13 @@ internal sealed class ScriptInvocation : StoreCommand
         );
 
     /// <summary>Makes a key available before a command of the script uses it.</summary>
-    public async ValueTask ProvideAsync(Workspace workspace, Key key)
+    public async ValueTask ProvideAsync(Workspace workspace, Key key, CommandSpec command)
     {
         if (_declaredKeys.Contains(key))
             return;
         Script.UsesUndeclaredKeys = true;
+        if (Call.TracksReads && command.Flags.HasFlag(CommandFlags.ReadOnly))
+            Call.Client.Notifications.Tracking?.OnUndeclaredRead(key, isAlreadyRead: workspace.Contains(key));
         if (!workspace.WantsHints || workspace.Contains(key))
             return;
         // The read is only a hint. It must not wait for a lock, whose holder may be waiting for the locks of this script.
@@ -139,4 +143,61 @@ internal sealed class ScriptInvocation : StoreCommand
 
     // The audit log must not record an error response as a refusal, because the writes of the script have been committed.
     private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun.Response, firstError: null);
+
+    // The class is thread-safe, because a connection that ends audits a script that may still be running.
+    private sealed class Denials(CommandCall call)
+    {
+        private readonly Lock _lock = new();
+        private readonly HashSet<int> _logged = [];
+        private readonly List<(string Name, byte[][] Arguments)> _deferred = [];
+        private long _deferredBytes;
+
+        public void Add(string name, byte[][] arguments, bool isSpeculative)
+        {
+            lock (_lock)
+            {
+                _deferredBytes +=
+                    ((arguments.Length + 1L) * RespParser.ArgumentOverheadBytes) + arguments.Sum(a => (long)a.Length);
+                if (isSpeculative && _deferredBytes <= MaxDeferredDenialBytes)
+                    _deferred.Add((name, arguments));
+                else
+                    Log(name, arguments);
+            }
+        }
+
+        public void DiscardDeferred()
+        {
+            lock (_lock)
+            {
+                _deferred.Clear();
+                _deferredBytes = 0;
+            }
+        }
+
+        public void LogDeferred()
+        {
+            lock (_lock)
+                _deferred.ForEach(denial => Log(denial.Name, denial.Arguments));
+        }
+
+        // Each run of the script repeats its denials. The hash has a random seed, so a client cannot provoke a collision.
+        private void Log(string name, byte[][] arguments)
+        {
+            var hash = new HashCode();
+            hash.Add(name);
+            foreach (var argument in arguments)
+            {
+                hash.Add(argument.Length);
+                hash.AddBytes(argument);
+            }
+            if (_logged.Count >= AuditWriter.MaxRefusalsPerPrincipal || _logged.Add(hash.ToHashCode()))
+                call.Server.Audit.LogCommand(
+                    call.Session.User,
+                    call.Session.RemoteEndPoint,
+                    name,
+                    arguments,
+                    AuditWriter.WasRefused
+                );
+        }
+    }
 }

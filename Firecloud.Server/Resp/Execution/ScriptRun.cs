@@ -30,6 +30,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     /// <summary>Gets the keys of the commands that write, and the channels of published messages.</summary>
     public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
 
+    /// <summary>Gets the keys whose whole value was replaced or deleted. They are collected only for NOLOOP.</summary>
+    public HashSet<Key>? ReplacedKeys { get; private set; }
+
     /// <summary>Gets the messages that the script has published.</summary>
     public List<PendingMessage> Messages { get; } = [];
 
@@ -62,7 +65,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
                 else if (step is LuaStep.Call or LuaStep.ProtectedCall)
                     command = Measure(() => Plan(interpreter!), ref time);
                 foreach (var use in command?.Keys ?? [])
-                    await invocation.ProvideAsync(workspace, use.Key);
+                    await invocation.ProvideAsync(workspace, use.Key, command!.Call.Spec);
+                if (command?.Call.Message is { } pending && invocation.Script.MayUseReceiverCount)
+                    pending.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, pending.Message.Channel);
                 var isExpensive =
                     command?.Call is { Spec.IsExpensive: true } or { IsLong: true } || interpreter?.HasLargeObjects == true;
                 if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
@@ -142,7 +147,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         };
         var rejection = ScriptRules.GetRejectionReason(call, invocation.IsReadOnly);
         if (rejection is not null)
-            invocation.AuditIfDenied(call);
+            invocation.AuditIfDenied(call, isSpeculative: workspace.HasGuesses);
         if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
             throw new ScriptStoppedException(unsupported);
         if (rejection is null)
@@ -181,6 +186,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
                 throw new ScriptStoppedException(violation);
             if (operation is { IsRead: false })
                 CountWrite(request.Key);
+            if (request.ReplacesValue && Client.Notifications.Tracking is { IsNoLoop: true })
+                (ReplacedKeys ??= []).Add(request.Key);
         }
         return true;
     }

@@ -19,6 +19,12 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <summary>Gets or sets the memory that is charged for the latest evaluation.</summary>
     public (long ResponseBytes, long WrittenBytes) Retained { get; set; }
 
+    /// <summary>Gets or sets the <see cref="Workspace.CommandNumber"/> of the latest evaluation.</summary>
+    public int Number { get; set; }
+
+    /// <summary>Gets or sets the committed versions of <see cref="GetOwnWrites"/>, or null if there are none.</summary>
+    public List<(Key Key, RecordVersion Version)>? OwnChanges { get; set; }
+
     /// <summary>Gets the response of the latest evaluation.</summary>
     public abstract ResponseWriter Response { get; }
 
@@ -30,8 +36,9 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <exception cref="Scripts.ScriptStoppedException">The command must be aborted.</exception>
     public abstract ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline);
 
-    /// <summary>Drops all references to the workspace of a transaction that has ended.</summary>
-    public virtual void ReleaseWorkspace() { }
+    /// <summary>Returns the written keys whose changes need no invalidation after the response.</summary>
+    /// <param name="isNoLoop">True if the client tracks keys with NOLOOP.</param>
+    public abstract IEnumerable<Key> GetOwnWrites(bool isNoLoop);
 
     /// <summary>Drops the values of the latest evaluation, which no response needs and no client is charged for.</summary>
     public virtual void ReleaseResults() { }

@@ -25,6 +25,9 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private const int MaxIndexedPrefixBytes = 32;
     private const int SubscriptionsPerTurn = 1024;
 
+    // A query is not scheduled among the users, so it may examine only this many bytes of patterns.
+    private const int MaxQueryPatternBytes = 256 * 1024;
+
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
     private readonly SubscriptionIndex _patternsByPrefix = new();
     private readonly SortedNames _channelNames = new();
@@ -51,6 +54,10 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     public SubscriptionPage Report(SubscriptionQuery query, int maxBytes) =>
         query.Kind switch
         {
+            SubscriptionQueryKind.Subscribers when query is { User.Length: > 0, Channels: [var channel] } => CountReceivers(
+                query.User,
+                channel
+            ),
             SubscriptionQueryKind.Subscribers => new([.. query.Channels.Select(CountSubscribers)], [], HasMore: false),
             SubscriptionQueryKind.Channels => _channelNames.GetPage(query.Interval, maxBytes),
             SubscriptionQueryKind.Patterns => _patternUses.Names.GetPage(query.Interval, maxBytes),
@@ -120,6 +127,20 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
                 targetsByUser[group.User.Name] = targets = [];
             targets.Add(new DeliveryTarget(index, messages[index], group));
         }
+    }
+
+    // Counts like DeliverAsync. The page is incomplete if the user has too many patterns that may match.
+    private SubscriptionPage CountReceivers(string user, byte[] channel)
+    {
+        var (count, budget) = (CountSubscribers(channel), (long)MaxQueryPatternBytes);
+        var patterns = Enumerable
+            .Range(0, Math.Min(channel.Length, MaxIndexedPrefixBytes) + 1)
+            .SelectMany(length => _patternsByPrefix.Find(channel.AsSpan(0, length)))
+            .Where(group => group.User.Name == user && group.User.CanSeeKey(channel))
+            .SelectMany(group => group.Subscriptions);
+        foreach (var pattern in patterns.TakeWhile(_ => --budget >= 0))
+            count += !pattern.HasEnded && Glob.Matches(pattern.Name, channel, ref budget) ? 1 : 0;
+        return new([count], [], HasMore: budget < 0);
     }
 
     private async Task ForEachAsync(IEnumerable<Subscription> subscriptions, string chargedUser, Action<Subscription> action)

@@ -56,6 +56,10 @@ internal sealed class ClientTracking(ClientAccount account)
     private readonly List<ITrackedRequest> _ownWrites = [];
     private readonly HashSet<KeyChange> _ownChanges = [];
     private readonly Queue<KeyChange> _ownChangeOrder = [];
+
+    // The version of a delete in a transaction is unknown. While the delete is the client's last use of the key, the client
+    // assumes that the key is absent, so no report of a delete needs an invalidation. These keys are also in _ownChangeOrder.
+    private readonly HashSet<Key> _ownDeletes = [];
     private Dictionary<string, byte[]> _prefixes = [];
     private List<KeyChange> _changes = [];
     private bool _mustInvalidateAll;
@@ -66,6 +70,9 @@ internal sealed class ClientTracking(ClientAccount account)
 
     /// <summary>True if the client has asked not to be notified of its own writes.</summary>
     public bool IsNoLoop { get; private set; }
+
+    /// <summary>True if the connection must call <see cref="ForgetOwnDeletes"/> for each response.</summary>
+    public bool HasOwnDeletes => _ownDeletes.Count > 0;
 
     /// <summary>True if CLIENT CACHING applies to the next command or transaction.</summary>
     public bool HasCachingRequest { get; set; }
@@ -118,6 +125,45 @@ internal sealed class ClientTracking(ClientAccount account)
                 if (_readKeys.Add(key))
                     Charge(key.Length + EntryOverheadBytes);
             }
+        }
+    }
+
+    /// <summary>Records a key that a script reads without having declared it. This method is thread-safe.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="isAlreadyRead">True if the value was read earlier, so that a change may have been missed.</param>
+    public void OnUndeclaredRead(Key key, bool isAlreadyRead)
+    {
+        lock (_lock)
+        {
+            if (isAlreadyRead && !_readKeys.Contains(key.Bytes))
+                AddChange(new KeyChange(key, RecordVersion.None, Exists: true));
+            OnRead([key.Bytes]);
+        }
+    }
+
+    /// <summary>Remembers the changes that a command has made in a transaction. A delete has no version.</summary>
+    public void OnCommitted(List<(Key Key, RecordVersion Version)> changes)
+    {
+        lock (_lock)
+        {
+            foreach (var (key, version) in changes)
+            {
+                var change = new KeyChange(key, version, Exists: !version.IsNone);
+                if (change.Exists ? _ownChanges.Add(change) : IsNoLoop && _ownDeletes.Add(key))
+                    Retain(change);
+            }
+        }
+    }
+
+    /// <summary>Records that a response may show values for the given keys, or for any key if the argument is null.</summary>
+    public void ForgetOwnDeletes(byte[][]? keys)
+    {
+        lock (_lock)
+        {
+            if (keys is null)
+                _ownDeletes.Clear();
+            foreach (var key in keys ?? [])
+                _ownDeletes.Remove(new Key(key));
         }
     }
 
@@ -195,6 +241,8 @@ internal sealed class ClientTracking(ClientAccount account)
             _readKeys.TrimExcess();
             _ownChanges.Clear();
             _ownChanges.TrimExcess();
+            _ownDeletes.Clear();
+            _ownDeletes.TrimExcess();
             _ownChangeOrder.Clear();
             _ownChangeOrder.TrimExcess();
             account.SetUsage(ref _bytes, 0);
@@ -226,7 +274,7 @@ internal sealed class ClientTracking(ClientAccount account)
             foreach (var change in changes)
             {
                 Charge(-change.SizeInBytes);
-                if (_ownChanges.Contains(change))
+                if (_ownChanges.Contains(change) || (_ownDeletes.Remove(change.Key) && !change.Exists))
                     continue;
                 if (_readKeys.Remove(change.Key.Bytes))
                     Charge(-change.SizeInBytes);
@@ -246,18 +294,23 @@ internal sealed class ClientTracking(ClientAccount account)
         {
             var exists = !write.Result.Version.IsNone;
             var change = new KeyChange(write.Key, exists ? write.Result.Version : write.Result.Chosen, exists);
-            if (!write.Applied || change.Version.IsNone || !_ownChanges.Add(change))
-                continue;
-            _ownChangeOrder.Enqueue(change);
-            Charge(change.SizeInBytes);
-            if (_ownChangeOrder.Count <= MaxOwnChanges)
-                continue;
-            var oldest = _ownChangeOrder.Dequeue();
-            _ownChanges.Remove(oldest);
-            Charge(-oldest.SizeInBytes);
+            if (write.Applied && !change.Version.IsNone && _ownChanges.Add(change))
+                Retain(change);
         }
         _ownWrites.Clear();
         ClientOverhead.Trim(_ownWrites);
+    }
+
+    private void Retain(in KeyChange change)
+    {
+        _ownChangeOrder.Enqueue(change);
+        Charge(change.SizeInBytes);
+        if (_ownChangeOrder.Count <= MaxOwnChanges)
+            return;
+        var oldest = _ownChangeOrder.Dequeue();
+        if (!_ownChanges.Remove(oldest))
+            _ownDeletes.Remove(oldest.Key);
+        Charge(-oldest.SizeInBytes);
     }
 
     private bool MayBeCached(byte[] key) =>

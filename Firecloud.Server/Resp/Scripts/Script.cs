@@ -32,6 +32,9 @@ internal sealed partial class Script
     /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
     public bool IsReadOnly { get; }
 
+    /// <summary>Gets a value indicating whether the script may use the result of PUBLISH, which costs a round trip.</summary>
+    public bool MayUseReceiverCount { get; private init; }
+
     /// <summary>Gets or sets a value indicating whether any run of the script has used a key that it did not declare.</summary>
     public bool UsesUndeclaredKeys { get; set; }
 
@@ -81,9 +84,35 @@ internal sealed partial class Script
                 Encoding.Latin1.GetBytes(Prologue + translated),
                 header.Contains("no-writes", StringComparison.Ordinal)
             )
+            {
+                MayUseReceiverCount = MayUsePublishResult(body),
+            }
             : throw new ScriptStoppedException(
                 $"The script has {branches} uses of and, or, elseif and break, but the limit is {MaxBranches}. Use a table or a loop."
             );
+    }
+
+    // Returns false only if each use of the redis library starts a statement, which discards the result, or is not a PUBLISH.
+    private static bool MayUsePublishResult(string body)
+    {
+        var (previousEnd, openTables, expectsOperand) = (0, 0, false);
+        foreach (var match in Token().EnumerateMatches(body))
+        {
+            var gap = body.AsSpan(previousEnd..match.Index).Trim();
+            var token = body.AsSpan(match.Index, match.Length);
+            (previousEnd, openTables) = (match.Index + match.Length, openTables + gap.Count('{') - gap.Count('}'));
+            if (!gap.IsEmpty)
+                expectsOperand = gap[^1] is not (')' or ']' or '}' or ';');
+            if (
+                token is "_G" or "_ENV"
+                || (token is "redis" && (expectsOperand || openTables > 0) && !OtherCall().IsMatch(body, previousEnd))
+            )
+                return true;
+            if (token is not ['-', '-', ..])
+                expectsOperand =
+                    token is "return" or "and" or "or" or "not" or "if" or "elseif" or "while" or "until" or "in" or "..";
+        }
+        return false;
     }
 
     private static string TranslateToken(string token, int line) =>
@@ -108,6 +137,12 @@ internal sealed partial class Script
 
     [GeneratedRegex("""\\(?:([abfnrtv\\"'0-9\r\n])|.)""", RegexOptions.Singleline)]
     private static partial Regex Escape();
+
+    [GeneratedRegex(
+        """\G\.(?:(?!p?call)\w|p?call\s*\(\s*(['"])(?!publish)\w+\1\s*[,)])""",
+        RegexOptions.IgnoreCase | RegexOptions.CultureInvariant
+    )]
+    private static partial Regex OtherCall();
 
     [GeneratedRegex(@"\A(?:[0-9]+|0[xX][0-9a-fA-F]+)\z")]
     private static partial Regex Integer();

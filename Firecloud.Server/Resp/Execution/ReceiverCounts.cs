@@ -1,0 +1,47 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Scripts;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Queries all nodes for the result of PUBLISH in a script, which needs it before the message is sent. The scripts of one
+/// transaction share the counts, because they belong to one user and were all received before the first query.
+/// </summary>
+internal sealed class ReceiverCounts
+{
+    private static readonly ConditionalWeakTable<Workspace, ReceiverCounts> ByWorkspace = [];
+
+    private readonly Dictionary<byte[], int> _byChannel = new(BytesComparer.Instance);
+    private readonly HashSet<(CellExchange, int)> _unresponsive = [];
+
+    public static ReceiverCounts For(Workspace workspace) => ByWorkspace.GetValue(workspace, _ => new());
+
+    /// <exception cref="ScriptStoppedException">The receivers cannot be counted.</exception>
+    public async ValueTask<int> GetAsync(IClientContext client, byte[] channel)
+    {
+        if (_byChannel.TryGetValue(channel, out var count))
+            return count;
+        var query = new SubscriptionQuery(0, SubscriptionQueryKind.Subscribers)
+        {
+            User = client.Account.Flow.Principal,
+            Channels = [channel],
+        };
+        var survey = client.Server.Node.SurveyAsync(new SubscriptionSurvey(query, _unresponsive), CancellationToken.None);
+        // A node that is stopping may never complete the survey, and the script holds locks.
+        var pages = await survey.WaitAsync(
+            TimeSpan.FromMilliseconds(client.Server.Node.Settings.RequestTimeoutMs + (2 * SubscriptionSurveys.TimeoutMs))
+        );
+        using (await client.Account.BeginStepAsync())
+            pages.Add(client.Server.Channels.Report(query, maxBytes: 0));
+        if (pages.Exists(page => page.HasMore))
+            throw new ScriptStoppedException(
+                "The user has too many pattern subscriptions to count the receivers of PUBLISH in a script. "
+                    + "Start the patterns with longer fixed text, or do not use the result of the call."
+            );
+        return _byChannel[channel] = pages.Sum(page => page.Counts.Sum());
+    }
+}
