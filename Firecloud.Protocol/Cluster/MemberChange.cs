@@ -79,6 +79,16 @@ internal static class MemberChange
             Goal = record.Configuration.With(slots.Members, slots.Votes, record.Configuration.Epoch),
             Revision = record.Revision + 1,
         };
+        if (
+            request is { Command: MembershipCommand.Remove, IsForced: false }
+            && next.Goal is { } remaining
+            && ToleratesAnyFailure(next.Configuration.Votes)
+            && !ToleratesAnyFailure(remaining.Votes)
+        )
+            return Reject(
+                $"Without {request.Member}, the failure of one member could stop the cluster. "
+                    + "Replace the member instead, or use --force to continue anyway."
+            );
         return SimulateChange(next, activeMembers, request.IsForced);
     }
 
@@ -223,6 +233,9 @@ internal static class MemberChange
                 .FirstN(configuration.Members.Count)
                 .Where(i => configuration.Members[i].JoinedInEpoch == configuration.Epoch),
         ];
+
+    private static bool ToleratesAnyFailure(Votes votes) =>
+        votes.AllMembers.All(member => votes.IsQuorum(votes.AllMembers.Without(member)));
 
     private static int CountSpareMembers(Votes votes, MemberSet activeMembers) =>
         activeMembers.Count(m => votes[m] > 0 && votes.IsQuorum(activeMembers.Without(m)));

@@ -188,6 +188,17 @@ public class MemberChangeTests
     }
 
     [Fact]
+    public void Removal_that_leaves_two_members_must_be_forced()
+    {
+        var three = new ConfigurationRecord(
+            new Configuration([.. "abc".Select(c => new Member($"{c}", 1))], new Votes([1, 1, 1]), 1)
+        );
+        var request = new MemberRequest(MembershipCommand.Remove, "c:1", "");
+        Assert.Null(MemberChange.Plan(three, request, [0, 1, 2]).Record);
+        Assert.NotNull(MemberChange.Plan(three, request with { IsForced = true }, [0, 1, 2]).Record);
+    }
+
+    [Fact]
     public void Second_membership_command_is_rejected_until_the_pending_change_is_aborted()
     {
         var first = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Add, "", "e:1", 1), [0, 1, 2, 3]).Record!;

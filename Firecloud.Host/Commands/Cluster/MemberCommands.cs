@@ -24,7 +24,7 @@ internal static class MemberCommands
 
     private static readonly Option<bool> Force = new("--force")
     {
-        Description = "Apply the change even if, during one of its steps, the cluster could not tolerate a member failure.",
+        Description = "Apply the change even if, during or after it, the cluster could not tolerate a member failure.",
     };
 
     private static readonly Option<int?> Cell = new("--cell")
