@@ -66,6 +66,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private long? _postponedSinceMs;
     private bool _hasPostponedSinceFullScan;
 
+    // The shard of the latest postponement, until its backup is found to have ended. The age of the postponed work is then no
+    // longer reported, but it is kept in case the next backup starts before the work is done.
+    private int? _backupShard;
+    private bool _hasBackupEnded;
+
     public ITimerScheduler Timers { get; set; } = null!;
 
     protected override void PreStart()
@@ -97,13 +102,15 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         node.Counters.IsPageCollectorBehind =
             _excessPages > MaxExcessPages
             || Math.Max(_frequentScan.LastRetainedPages, _fullScan.LastRetainedPages) > MaxRetainedPages;
-        node.Counters.GarbagePostponedMs = (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
+        node.Counters.GarbagePostponedMs = _hasBackupEnded ? 0 : (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
     }
 
     private void Start(Scan scan)
     {
         if (scan.IsRunning)
             return;
+        if (_backupShard is { } shard)
+            CheckBackup(shard);
         if (node.Counters.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
             _postponedSinceMs = null;
         if (scan == _fullScan)
@@ -114,6 +121,24 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         (scan.IsRunning, scan.Next) = (true, node.Counters.GarbagePages >= scan.MinGarbage ? [] : null);
         Continue(scan);
     }
+
+    private void CheckBackup(int shard)
+    {
+        var hasBackup = true;
+        Query(
+            priority: 0,
+            isBulk: false,
+            store => hasBackup = HasBackup(store, shard),
+            _ =>
+            {
+                if (!hasBackup && _backupShard == shard)
+                    (_backupShard, _hasBackupEnded) = (null, true);
+            }
+        );
+    }
+
+    private static bool HasBackup(IOpenStore store, int shard) =>
+        store.GetMetadata(shard, TransactionKeys.ForBackupList(shard)).HasValue;
 
     private void Rest(Scan scan)
     {
@@ -171,7 +196,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             return;
         // An importing shard receives pages before their roots, so its page balances are meaningless.
         if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
-            Postpone();
+            Postpone(found.HasBackup ? shard : null);
         else if (_running.Add(found.Key))
         {
             var collector = new PageCollector(found.Key, _configuration.Shards, Rules.Protocol, found.ListedPages);
@@ -210,8 +235,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         Continue(scan);
     }
 
-    private void Postpone() =>
+    private void Postpone(int? backupShard = null)
+    {
+        (_backupShard, _hasBackupEnded) = (backupShard, false);
         (_postponedSinceMs, _hasPostponedSinceFullScan) = (_postponedSinceMs ?? node.Time.MonotonicMs(), true);
+    }
 
     private void Send(Job job, Phase phase)
     {
@@ -299,8 +327,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 if (garbage >= minGarbage && isCollected(shard))
                 {
                     var root = store.GetMetadata(shard, key);
-                    var hasBackup = store.GetMetadata(shard, TransactionKeys.ForBackupList(shard)).HasValue;
-                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, hasBackup));
+                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, HasBackup(store, shard)));
                     bytes += root.ValueBytes;
                 }
                 bytes += key.Length;

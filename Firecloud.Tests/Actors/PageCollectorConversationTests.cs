@@ -150,6 +150,20 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         Assert.Empty(GetStoredPages());
     }
 
+    [Fact]
+    public void Collector_stops_reporting_postponed_work_when_the_backup_ends()
+    {
+        AddGarbage(new Key("deleted"), 1);
+        Write(Backups, [1]);
+        Run(seconds: 35);
+        Assert.NotEqual(0, _counters.GarbagePostponedMs);
+
+        Write(Backups, null);
+        Run(seconds: 2);
+
+        Assert.Equal(0, _counters.GarbagePostponedMs);
+    }
+
     [Theory, InlineData(0, true), InlineData(2, true), InlineData(0, false), InlineData(1, false), InlineData(2, false)]
     public void Collector_stops_after_a_read_that_fails_or_finds_a_backup(int index, bool findsBackup)
     {
