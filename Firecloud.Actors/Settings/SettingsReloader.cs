@@ -19,12 +19,23 @@ internal sealed class SettingsReloader : IDisposable
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
+    private static readonly string[] ReloadedPrefixes =
+    [
+        "firecloud.cluster-id",
+        "firecloud.security.client-secrets",
+        "firecloud.security.derived-client-secret",
+        "firecloud.security.tls.",
+        "firecloud.security.users",
+    ];
+
     private readonly Lock _lock = new();
     private readonly List<ReloadStep> _steps = [];
     private readonly NodeSettings _initial;
     private readonly ILoggingAdapter _log;
     private readonly ITimer _timer;
     private ConfigSource _source;
+    private Dictionary<string, string>? _startupValues;
+    private bool _followsSource;
     private SortedSet<string> _files;
     private string _loadedDigest;
     private string? _polledDigest;
@@ -38,6 +49,7 @@ internal sealed class SettingsReloader : IDisposable
     {
         (_initial, _log, Security) = (settings, log, settings.Security);
         _source = _ => config;
+        _startupValues = GetStartupValues(config);
         _files = new SortedSet<string>(GetNamedFiles(Security, config), StringComparer.Ordinal);
         _loadedDigest = ComputeDigest();
         _timer = time.CreateTimer(_ => Poll(), null, PollInterval, PollInterval);
@@ -60,6 +72,17 @@ internal sealed class SettingsReloader : IDisposable
         return new Registration(this, step);
     }
 
+    /// <summary>Reloads from the source from which the node has just started, and uses it for all later reloads.</summary>
+    public void Follow(ConfigSource source)
+    {
+        lock (_lock)
+        {
+            // The running configuration has derived settings and the assignment of a spare, which would look like changes.
+            (_startupValues, _followsSource) = (null, true);
+            Reload(source);
+        }
+    }
+
     /// <summary>Reads the configuration and its files, and applies either all credentials or none.</summary>
     /// <param name="source">The source for this and all later reloads, or null to keep the source.</param>
     /// <returns>The reason for a failure, or null.</returns>
@@ -79,6 +102,7 @@ internal sealed class SettingsReloader : IDisposable
                 if (hasOtherFiles)
                     return Reload(); // The digest does not cover the new files yet.
                 _log.Info("F340 Loaded the credentials (users: {UserCount}).", Security.Users.Count);
+                ReportUnappliedChanges(GetStartupValues(Reloaded!));
             }
             catch (Exception e) when (e is not OutOfMemoryException)
             {
@@ -143,6 +167,40 @@ internal sealed class SettingsReloader : IDisposable
         {
             return "unreadable";
         }
+    }
+
+    // Returns the settings that a reload does not apply. An application that embeds a node owns the settings of Akka.
+    private Dictionary<string, string> GetStartupValues(Config config)
+    {
+        var values = new Dictionary<string, string>();
+        var settings = UnknownKeys
+            .GetLeaves(NodeSettings.Reference, "firecloud")
+            .Concat(UnknownKeys.GetLeaves(config, "firecloud"))
+            .Concat(_followsSource ? UnknownKeys.GetLeaves(config, "akka") : []);
+        foreach (var (path, value) in settings)
+        {
+            if (!Array.Exists(ReloadedPrefixes, prefix => path.StartsWith(prefix, StringComparison.Ordinal)))
+                values[path] = SettingTypes.IsList(value) ? string.Join(',', SettingTypes.GetItems(value)) : value.GetString();
+        }
+        try
+        {
+            values[$"{Secrets.Section}.secrets"] = string.Join(',', Secrets.ReadMemberSecrets(config));
+        }
+        catch (ConfigurationException)
+        {
+            // An unusable file counts as a change, but must not prevent the revocation of a client.
+        }
+        return values;
+    }
+
+    private void ReportUnappliedChanges(Dictionary<string, string> values)
+    {
+        _startupValues ??= values;
+        var changed = values
+            .Keys.Union(_startupValues.Keys)
+            .Where(path => values.GetValueOrDefault(path) != _startupValues.GetValueOrDefault(path));
+        if (string.Join(", ", changed) is { Length: > 0 } paths)
+            _log.Warning("F342 These settings have changed, but are read only when the node starts: {Settings}", paths);
     }
 
     private string ComputeDigest() => string.Join(' ', _files.Select(ComputeFileDigest));

@@ -34,6 +34,9 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
     /// <summary>Gets a value indicating whether the nodes come from a configuration, which may list former members.</summary>
     public bool UsesConfiguredNodes { get; init; }
 
+    /// <summary>Gets a value indicating whether the configuration accepts the derived client secret.</summary>
+    public bool AcceptsDerivedSecret { get; init; }
+
     /// <summary>Gets the reason why the configuration cannot be used, or null.</summary>
     public string? Error { get; init; }
 
@@ -102,6 +105,7 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
             )
             {
                 AllowsInsecure = Transport.Settings.Secrets.AllowsInsecure(config),
+                AcceptsDerivedSecret = Transport.Settings.Secrets.AcceptsDerived(config),
             };
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)

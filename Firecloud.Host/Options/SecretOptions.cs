@@ -119,6 +119,14 @@ internal static class SecretOptions
                         ConnectionDefaults.For(parseResult.CommandResult).Error
                             ?? "Specify the cluster secret file with --secret-file FILE."
                     );
+                var defaults = ConnectionDefaults.For(parseResult.CommandResult);
+                var usesConfiguration =
+                    parseResult.GetValue(ConnectionDefaults.ConfigOption) is not null || GetSecretFile(parseResult) is null;
+                if (usesConfiguration && !defaults.AcceptsDerivedSecret)
+                    throw new ConfigurationException(
+                        "The nodes would ignore the secret, because firecloud.security.derived-client-secret is off. Turn it on, "
+                            + "or add the output of firecloud new-secret to client-secrets."
+                    );
                 Console.WriteLine(Secrets.DeriveClientSecret(secret));
                 return ExitCodes.Success;
             }

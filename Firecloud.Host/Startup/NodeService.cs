@@ -48,7 +48,7 @@ internal sealed class NodeService(
         {
             _spare = new SpareNode(config, StartServersAsync, reloader => SpareProbeServer.StartAsync(settings, reloader));
             if (source is not null)
-                _spare.Reloader.Reload(source);
+                _spare.Reloader.Follow(source);
             // Stopping during the startup would look like a termination signal, and hide the spare's error.
             var completion = _spare.Completion;
             host.ApplicationStarted.Register(() => completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default));
@@ -85,7 +85,7 @@ internal sealed class NodeService(
     private async Task<IAsyncDisposable?> StartServersAsync(ActorSystem system, FirecloudNode node)
     {
         if (source is not null)
-            node.Reloader.Reload(source);
+            node.Reloader.Follow(source);
         node.IsWarmingUp = true; // The node can vote before its listeners have started.
         var servers = await FirecloudServers.StartAsync(system, node);
         if (system.WhenTerminated.IsCompleted)

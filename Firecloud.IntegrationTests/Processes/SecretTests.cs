@@ -91,6 +91,18 @@ public sealed class SecretTests : IAsyncLifetime
         Assert.DoesNotContain(MemberSecret, Logs, StringComparison.Ordinal);
     }
 
+    [Theory, InlineData("on", true), InlineData("off", false)]
+    public async Task ClientSecret_prints_only_a_secret_that_the_configuration_accepts(string setting, bool isPrinted)
+    {
+        var file = $"{MembersFile}.conf";
+        await TestSecrets.WriteAsync(
+            file,
+            $"firecloud.security {{ secrets = [\"{MemberSecret}\"], derived-client-secret = {setting} }}"
+        );
+        var run = await Command.RunAsync(Command.Host("client-secret", "--config", file));
+        Assert.Equal((isPrinted, isPrinted), (run.ExitCode == 0, run.Output.Length > 0));
+    }
+
     [Fact]
     public async Task Commands_exit_with_code_2_when_the_secret_file_is_missing_or_readable_by_others()
     {

@@ -1,6 +1,8 @@
 using System.Net;
 using System.Text;
+using Akka.Actor;
 using Akka.Configuration;
+using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
@@ -207,6 +209,29 @@ public sealed class SettingsReloadTests
             node.Reloader.Poll();
             node.Reloader.Poll();
         }
+    }
+
+    [Fact]
+    public async Task Reload_names_the_changed_settings_that_need_a_restart()
+    {
+        using var work = new WorkDirectory();
+        await using var cluster = await InProcessCluster.StartAsync([1], Hocon("app - read") + "\nakka.loglevel = WARNING");
+        using var inbox = Inbox.Create(cluster.System(0));
+        cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Warning));
+        var (file, settings) = (Path.Combine(work.Path, "secret"), Hocon("app - read"));
+        await TestSecrets.WriteAsync(file, TestSecrets.Members);
+        var secrets = ConfigurationFactory.ParseString($"firecloud.security.secrets = [\"file:{file.Replace('\\', '/')}\"]");
+        cluster.Node(0).Reloader.Follow(_ => secrets.WithFallback(Member + settings));
+
+        await TestSecrets.WriteAsync(file, $"{TestSecrets.Members}\n{TestSecrets.Old}");
+        settings = Hocon("app - write") + "\nfirecloud.request-timeout = 7 s";
+        Assert.Null(cluster.Node(0).Reloader.Reload());
+
+        var warning = (Warning)inbox.ReceiveWhere(e => $"{e}".Contains("F342", StringComparison.Ordinal), MaxWait);
+        Assert.Equal(
+            ["firecloud.request-timeout", "firecloud.security.secrets"],
+            $"{warning.Message}".Split(": ")[1].Split(", ").Order()
+        );
     }
 
     [Fact]

@@ -33,6 +33,9 @@ internal static partial class Secrets
     /// <inheritdoc cref="UdpSettings.AllowInsecure"/>
     public static bool AllowsInsecure(Config config) => CreateReader(config).ReadBoolean("allow-insecure");
 
+    /// <summary>Returns true if clients may use the secret that is derived from a member secret.</summary>
+    public static bool AcceptsDerived(Config config) => CreateReader(config).ReadBoolean("derived-client-secret");
+
     /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
     public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
 
@@ -69,7 +72,7 @@ internal static partial class Secrets
     /// <param name="members">The member secrets, or null to read them from the configuration.</param>
     internal static KeyRing? Read(Config config, IReadOnlyList<string>? members = null)
     {
-        var acceptsDerived = CreateReader(config).ReadBoolean("derived-client-secret");
+        var acceptsDerived = AcceptsDerived(config);
         members ??= ReadMemberSecrets(config);
         var clients = ReadClientSecrets(config);
         if (acceptsDerived && clients.Count > 0)
@@ -79,7 +82,8 @@ internal static partial class Secrets
             // the client could still use the derived secret.
             throw new ConfigurationException(
                 $"{Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
-                    + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."
+                    + "If clients still use the derived secret, add the output of firecloud client-secret --secret-file FILE "
+                    + "to client-secrets."
             );
         }
         if (acceptsDerived)
@@ -138,7 +142,7 @@ internal static partial class Secrets
         return new ConfigReader(config.WithFallback(Defaults).GetConfig(Section), Section);
     }
 
-    private static List<string> ReadMemberSecrets(Config config)
+    internal static List<string> ReadMemberSecrets(Config config)
     {
         var secrets = GetEntries(config).SelectMany((entry, i) => ResolveEntry($"{Section}.secrets[{i}]", entry)).ToList();
         return CheckCount(secrets, $"{Section}.secrets", KeyRing.MaxSecrets);
