@@ -4,7 +4,11 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
+<<<<<<< HEAD
 using Firecloud.Protocol.Files;
+=======
+using Firecloud.Client;
+>>>>>>> f0f13869 (doctor: recognize a running node without the lock of its store)
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Runtime;
@@ -31,7 +35,7 @@ internal static class MachineChecks
     {
         var settings = NodeSettings.From(config);
         var address = $"{settings.Address}";
-        var (udpFindings, isRunning) = await CheckUdpPortAsync(new UdpSettings(config), settings, address);
+        var (udpFindings, isRunning) = await CheckUdpPortAsync(config, settings, address);
         List<Finding> findings =
         [
             .. udpFindings,
@@ -42,14 +46,36 @@ internal static class MachineChecks
         return (findings, isRunning);
     }
 
-    // The node counts as running if both its UDP port and its data directory are in use.
+    // Returns true if the process that uses the UDP port is this node. The lock of the store also distinguishes it from another
+    // node that is configured with the same address.
+    private static async Task<bool> IsRunningAsync(Config config, NodeSettings settings)
+    {
+        if (settings.Storage.IsOnDisk && OperatingSystem.IsLinux())
+            return StoreDirectory.IsLocked(settings.Storage.DataDirectory);
+        var options = new FirecloudClientOptions
+        {
+            Secret = Secrets.GetEntries(config).FirstOrDefault(),
+            OlderSecrets = [.. Secrets.GetEntries(config).Skip(1)],
+            AllowInsecure = Secrets.AllowsInsecure(config),
+        };
+        try
+        {
+            await using var client = await FirecloudClient.ConnectAsync([$"{settings.Address}"], options);
+            return true;
+        }
+        catch (FirecloudRefusedException)
+        {
+            return false;
+        }
+    }
+
     private static async Task<(List<Finding> Findings, bool IsRunning)> CheckUdpPortAsync(
-        UdpSettings transport,
+        Config config,
         NodeSettings settings,
         string address
     )
     {
-        var findings = new List<Finding>();
+        var (findings, transport) = (new List<Finding>(), new UdpSettings(config));
         try
         {
             var host = (await HostNames.ResolveAsync(transport.Hostname))[0];
@@ -69,11 +95,7 @@ internal static class MachineChecks
         }
         catch (SocketException e)
         {
-            if (
-                e.SocketErrorCode == SocketError.AddressAlreadyInUse
-                && settings.Storage.IsOnDisk
-                && StoreDirectory.IsLocked(settings.Storage.DataDirectory)
-            )
+            if (e.SocketErrorCode == SocketError.AddressAlreadyInUse && await IsRunningAsync(config, settings))
                 return (findings, true);
             var remedy = e.SocketErrorCode switch
             {

@@ -34,6 +34,20 @@ public sealed class DoctorCommandTests
         }
     }
 
+    [Fact]
+    public async Task Doctor_recognizes_a_running_node_that_has_no_store_on_disk()
+    {
+        using var work = new WorkDirectory();
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var file = Path.Combine(work.Path, "node.conf");
+        await File.WriteAllTextAsync(
+            file,
+            $"firecloud {{ node = 0, members = [\"{cluster.GetEndpoint(0)}\"], votes = [1], storage.kind = memory }}"
+        );
+        var report = await Command.RunAsync(Command.Host("doctor", "--config", file));
+        Assert.StartsWith("The node is running", report.Output, StringComparison.Ordinal);
+    }
+
     [ConditionalFact(Needs.NetworkNamespaces, Needs.Strace)]
     public async Task Doctor_reports_problems_with_the_machine_setup()
     {
