@@ -8,7 +8,11 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Files;
 =======
 using Firecloud.Client;
+<<<<<<< HEAD
 >>>>>>> f0f13869 (doctor: recognize a running node without the lock of its store)
+=======
+using Firecloud.Server.Web;
+>>>>>>> e97bf204 (doctor: recognize the HTTP port of a waiting spare)
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Runtime;
@@ -36,6 +40,7 @@ internal static class MachineChecks
         var settings = NodeSettings.From(config);
         var address = $"{settings.Address}";
         var (udpFindings, isRunning) = await CheckUdpPortAsync(config, settings, address);
+        isRunning = isRunning || await IsWaitingSpareAsync(settings);
         List<Finding> findings =
         [
             .. udpFindings,
@@ -44,6 +49,33 @@ internal static class MachineChecks
             .. settings.Storage.IsOnDisk && !isRunning ? CheckDataDirectory(config, settings, address) : [],
         ];
         return (findings, isRunning);
+    }
+
+    // A spare without a cell holds only its HTTP port. The probe sends no credentials, so it need not trust the certificate.
+    private static async Task<bool> IsWaitingSpareAsync(NodeSettings settings)
+    {
+        if (settings is not { Join: not null, Http: { } listen })
+            return false;
+        using var handler = new HttpClientHandler
+        {
+            UseProxy = false,
+            AllowAutoRedirect = false,
+            ServerCertificateCustomValidationCallback = HttpClientHandler.DangerousAcceptAnyServerCertificateValidator,
+        };
+        using var http = new HttpClient(handler) { Timeout = TimeSpan.FromSeconds(5), MaxResponseContentBufferSize = 1024 };
+        try
+        {
+            var endpoint = await listen.ResolveAsync();
+            if (endpoint.Address.Equals(IPAddress.Any) || endpoint.Address.Equals(IPAddress.IPv6Any))
+                endpoint = new IPEndPoint(IPAddress.Loopback, endpoint.Port);
+            var scheme = settings.Security.Certificate.Length > 0 ? "https" : "http";
+            using var response = await http.GetAsync(new Uri($"{scheme}://{endpoint}{HealthEndpoints.ReadinessPath}"));
+            return (await response.Content.ReadAsStringAsync()).Trim() == SpareProbeServer.NotReadyReason;
+        }
+        catch (Exception e) when (e is HttpRequestException or OperationCanceledException or ConfigurationException)
+        {
+            return false;
+        }
     }
 
     // Returns true if the process that uses the UDP port is this node. The lock of the store also distinguishes it from another

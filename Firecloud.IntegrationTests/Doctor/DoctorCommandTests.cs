@@ -1,5 +1,9 @@
 using System.Net;
 using System.Net.Sockets;
+using Akka.Configuration;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -44,6 +48,23 @@ public sealed class DoctorCommandTests
             file,
             $"firecloud {{ node = 0, members = [\"{cluster.GetEndpoint(0)}\"], votes = [1], storage.kind = memory }}"
         );
+        var report = await Command.RunAsync(Command.Host("doctor", "--config", file));
+        Assert.StartsWith("The node is running", report.Output, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Doctor_recognizes_the_HTTP_port_of_a_waiting_spare()
+    {
+        using var work = new WorkDirectory();
+        var text = $$"""
+            firecloud.join { address = "127.0.0.1:{{FreePorts.Udp(1)[0]}}", seeds = ["127.0.0.1:1"] }
+            firecloud { storage.kind = memory, http.listen = "127.0.0.1:{{FreePorts.Tcp(1)[0]}}" }
+            """;
+        var (file, config) = (Path.Combine(work.Path, "node.conf"), ConfigurationFactory.ParseString(text));
+        await File.WriteAllTextAsync(file, text);
+        var settings = NodeSettings.From(config);
+        using var reloader = new SettingsReloader(config, settings, NoLogger.Instance, TimeProvider.System);
+        await using var probes = await SpareProbeServer.StartAsync(settings, reloader);
         var report = await Command.RunAsync(Command.Host("doctor", "--config", file));
         Assert.StartsWith("The node is running", report.Output, StringComparison.Ordinal);
     }

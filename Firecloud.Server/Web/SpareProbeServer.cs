@@ -12,6 +12,8 @@ namespace Firecloud.Server.Web;
 /// </summary>
 internal sealed class SpareProbeServer : IAsyncDisposable
 {
+    public const string NotReadyReason = "The node is a spare, and serves no requests until a cell needs it.";
+
     private readonly WebApplication _app;
     private readonly ServerTls? _tls;
 
@@ -53,7 +55,7 @@ internal sealed class SpareProbeServer : IAsyncDisposable
         var isLivenessProbe = context.Request.Path == HealthEndpoints.LivenessPath;
         context.Response.StatusCode = isLivenessProbe ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
         context.Response.ContentType = "text/plain; charset=utf-8";
-        var body = isLivenessProbe ? "ok" : "The node is a spare, and serves no requests until a cell needs it.";
+        var body = isLivenessProbe ? "ok" : NotReadyReason;
         return context.Response.WriteAsync($"{body}\n", context.RequestAborted);
     }
 }
