@@ -84,11 +84,11 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Entry_value_of_a_hash_is_JSON()
+    public async Task Entry_of_a_hash_cannot_be_deconstructed_into_bytes()
     {
         await _client.HashSetAsync(_key, new Dictionary<string, string> { ["a"] = "1" });
-        var (value, _) = (await _client.GetAsync(_key))!;
-        Assert.Equal("""{"a":"1"}""", Encoding.UTF8.GetString(value.Span));
+        var entry = (await _client.GetAsync(_key))!;
+        Assert.Throws<InvalidOperationException>(() => entry.Deconstruct(out _, out _));
     }
 
     [Fact]
