@@ -9,9 +9,14 @@ usage() {
     cat <<'TEXT'
 usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seconds N] [--seed N] [--settings FILE] [--out FOLDER]
        scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
+       scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--settings FILE] [--out FOLDER]
+       scripts/lab.sh report FOLDER         write the report of a running or finished endurance run
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
 --seconds N      scale every scenario to last N seconds
+--minutes N      run mixed workloads under random faults for N minutes (default: 90)
+--keys N         load N keys before the endurance run (default: 1000000)
+--rate N         pace the endurance run at N steps per second (default: 150)
 --settings FILE  apply the HOCON settings in FILE to all nodes
 --out FOLDER     write the result table, one timeline per scenario, the logs and results.json to FOLDER
 TEXT
@@ -30,7 +35,7 @@ for argument in "$@"; do
     esac
 done
 for program in ip iptables-restore; do
-    [ "${1:-}" = list ] || [ "${1:-}" = compare ] || PATH="$PATH:/usr/sbin:/sbin" command -v $program > /dev/null \
+    [[ "${1:-}" =~ ^(list|compare|report)$ ]] || PATH="$PATH:/usr/sbin:/sbin" command -v $program > /dev/null \
         || exit_with_error "$program is not installed. To install it, run as root: apt-get install iproute2 iptables" 4
 done
 
@@ -39,8 +44,11 @@ ensure_build # Use the same precompiled build as launch.sh, because JIT compilat
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
-# Twelve nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
+# Many nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
 if [[ "${1:-}" == cells ]]; then
     export DOTNET_TieredCompilation=0 DOTNET_gcServer=0 DOTNET_EnableWriteXorExecute=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
+elif [[ "${1:-}" == endurance ]]; then
+    # The garbage collector keeps its settings, because the run measures memory.
+    export DOTNET_TieredCompilation="${DOTNET_TieredCompilation:-0}" DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
 fi
 exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"

@@ -4,6 +4,7 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
 using Firecloud.Lab.Cells;
+using Firecloud.Lab.Endurance;
 using Firecloud.Lab.Faults;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
@@ -32,7 +33,12 @@ internal static class LabProgram
     {
         try
         {
-            return args is ["compare", .. var directories] ? Compare(directories) : await RunAsync(LabArguments.Parse(args));
+            return args switch
+            {
+                ["compare", .. var directories] => Compare(directories),
+                ["report", var directory] => ReportEndurance(directory),
+                _ => await RunAsync(LabArguments.Parse(args)),
+            };
         }
         catch (Exception e) when (e is ScenarioException or FileNotFoundException or DirectoryNotFoundException)
         {
@@ -71,6 +77,11 @@ internal static class LabProgram
         Directory.CreateDirectory(arguments.Out);
         if (arguments.Names is ["cells", ..])
             return await RunCellsAsync(arguments, stop.Token);
+        if (arguments.Names is ["endurance"])
+        {
+            await EnduranceRun.RunAsync(arguments, stop.Token);
+            return ReportEndurance(arguments.Out);
+        }
         var setupFailures = new List<string>();
         var results = await RunAllAsync(SelectScenarios(all, arguments), arguments, setupFailures, stop.Token);
         var table = LabTables.FormatRun(results);
@@ -93,6 +104,15 @@ internal static class LabProgram
             Console.WriteLine(line);
         return report.Failures.Count > 0 ? ExitFailed
             : report.MissedTargets.Count > 0 ? ExitTargetMissed
+            : 0;
+    }
+
+    private static int ReportEndurance(string directory)
+    {
+        var (isCorrect, levelsOff, summary) = EnduranceReport.Write(directory);
+        Console.WriteLine($"\n{summary}\nReport, plots and logs: {directory}");
+        return !isCorrect ? ExitFailed
+            : !levelsOff ? ExitTargetMissed
             : 0;
     }
 
@@ -236,6 +256,15 @@ internal sealed record LabArguments
     /// <summary>Gets the duration of each scenario in seconds, or null to use the duration in the scenario file.</summary>
     public int? Seconds { get; init; }
 
+    /// <summary>Gets the duration of an endurance run.</summary>
+    public int Minutes { get; init; } = 90;
+
+    /// <summary>Gets the number of keys that an endurance run loads before it starts.</summary>
+    public int Keys { get; init; } = 1_000_000;
+
+    /// <summary>Gets the number of steps per second of all workloads of an endurance run together.</summary>
+    public int Rate { get; init; } = 150;
+
     public int? Seed { get; init; }
 
     /// <summary>
@@ -263,6 +292,9 @@ internal sealed record LabArguments
                 },
                 "--members" => arguments with { Members = ReadNumber(3, 4) },
                 "--seconds" => arguments with { Seconds = ReadNumber(2, 600) },
+                "--minutes" => arguments with { Minutes = ReadNumber(1, 10_080) },
+                "--keys" => arguments with { Keys = ReadNumber(100, 100_000_000) },
+                "--rate" => arguments with { Rate = ReadNumber(50, 10_000) },
                 "--seed" => arguments with { Seed = ReadNumber(0, int.MaxValue) },
                 "--out" => arguments with { Out = ReadValue() },
                 "--settings" => arguments with
@@ -272,7 +304,8 @@ internal sealed record LabArguments
                         : throw InvalidValue("--settings must be an existing file"),
                 },
                 _ when args[i].StartsWith('-') => throw new ScenarioException(
-                    $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --seed, --settings, --out."
+                    $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --minutes, --keys, --rate, "
+                        + "--seed, --settings, --out."
                 ),
                 _ => AddScenarioName(args[i]),
             };

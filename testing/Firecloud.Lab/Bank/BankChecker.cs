@@ -29,6 +29,19 @@ internal sealed class BankChecker(int accounts)
     private readonly Dictionary<string, Tally> _tallies = Minimums.ToDictionary(m => m.Kind, _ => new Tally());
     private readonly Dictionary<string, (int Done, int Unknown)> _transfersByCounter = [];
 
+    /// <summary>Gets a function that receives the kind and the description of each violation when it is found.</summary>
+    public Action<string, string>? OnViolation { get; init; }
+
+    /// <summary>Gets the kinds of operations that have never succeeded.</summary>
+    public IReadOnlyList<string> KindsWithoutSuccess
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _tallies.Where(t => t.Value.Done == 0).Select(t => t.Key)];
+        }
+    }
+
     /// <summary>Gets the number of successful operations of each kind, as text.</summary>
     public string Summary
     {
@@ -95,6 +108,7 @@ internal sealed class BankChecker(int accounts)
     {
         lock (_gate)
             _tallies[kind].Violations.Add(violation);
+        OnViolation?.Invoke(kind, violation);
     }
 
     /// <summary>Checks that a read of all accounts has found each of them, and that their sum is the initial total.</summary>

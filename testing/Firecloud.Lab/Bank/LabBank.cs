@@ -76,6 +76,59 @@ internal sealed class LabBank : IAsyncDisposable
         }
     }
 
+    /// <summary>Runs a random transfer or an audit, and passes its result to the checker.</summary>
+    public static async Task<LabResult> RunOperationAsync(
+        IBankClient client,
+        BankChecker checker,
+        string[] accounts,
+        string counter,
+        Random random
+    )
+    {
+        if (random.Next(TransfersPerAudit + 1) == 0)
+        {
+            var audits = BankChecker.Audits(client.Protocol);
+            var audit = await client.ReadAsync(accounts, read => checker.AddBalances(audits, read));
+            if (audit.Error is not null)
+                checker.AddError(audits, $"{audit.Error} {audit.Text}");
+            return audit;
+        }
+        var from = random.Next(accounts.Length);
+        var to = (from + random.Next(1, accounts.Length)) % accounts.Length;
+        var result = await client.TransferAsync(
+            new Transfer(accounts[from], accounts[to], random.Next(1, MaxAmount + 1), counter)
+        );
+        checker.AddTransfer(client.Protocol, counter, result);
+        return result;
+    }
+
+    /// <summary>Checks that no account is locked, and passes the final balances and counters to the checker.</summary>
+    public static async Task CheckFinalStateAsync(
+        FirecloudClient library,
+        BankChecker checker,
+        string[] accounts,
+        string[] counters
+    )
+    {
+        await using var client = new LibraryBankClient(library);
+        for (var clock = Stopwatch.StartNew(); clock.Elapsed < FinalTimeout; await Task.Delay(100))
+        {
+            var result = await client.RewriteAsync(accounts);
+            if (result.Error is null)
+                result = await client.ReadAsync([.. accounts, .. counters], Check);
+            if (result.Error is null)
+                return;
+            checker.AddError(BankChecker.FinalReads, result.Text);
+        }
+
+        void Check(IReadOnlyList<string?> values)
+        {
+            checker.AddBalances(BankChecker.FinalReads, [.. values.Take(accounts.Length)]);
+            foreach (var (counter, value) in counters.Zip(values.Skip(accounts.Length)))
+                checker.AddFinalCounter(counter, value);
+        }
+    }
+
     public void Start(int seed) =>
         _running = Task.WhenAll([
             Task.Run(TakeBackupsAsync),
@@ -87,7 +140,7 @@ internal sealed class LabBank : IAsyncDisposable
     {
         await _stop.CancelAsync();
         await _running;
-        await CheckFinalStateAsync();
+        await CheckFinalStateAsync(_library, _checker, _accounts, _counters);
         foreach (var file in _backups)
             await CheckBackupAsync(file);
         return _checker;
@@ -106,19 +159,8 @@ internal sealed class LabBank : IAsyncDisposable
 
     private async Task RunClientAsync(IBankClient client, string counter, Random random)
     {
-        var audits = BankChecker.Audits(client.Protocol);
         for (; !_stop.IsCancellationRequested; await Task.Delay(OperationInterval))
-        {
-            if (random.Next(TransfersPerAudit + 1) > 0)
-            {
-                var from = random.Next(_accounts.Length);
-                var to = (from + random.Next(1, _accounts.Length)) % _accounts.Length;
-                var transfer = new Transfer(_accounts[from], _accounts[to], random.Next(1, MaxAmount + 1), counter);
-                _checker.AddTransfer(client.Protocol, counter, await client.TransferAsync(transfer));
-            }
-            else if (await client.ReadAsync(_accounts, read => _checker.AddBalances(audits, read)) is { Error: not null } failed)
-                _checker.AddError(audits, $"{failed.Error} {failed.Text}");
-        }
+            await RunOperationAsync(client, _checker, _accounts, counter, random);
     }
 
     private async Task TakeBackupsAsync()
@@ -137,27 +179,6 @@ internal sealed class LabBank : IAsyncDisposable
             }
             await Task.Delay(_backups.Contains(file) ? BackupInterval : BackupRetryDelay, _stop.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        }
-    }
-
-    private async Task CheckFinalStateAsync()
-    {
-        await using var client = new LibraryBankClient(_library);
-        for (var clock = Stopwatch.StartNew(); clock.Elapsed < FinalTimeout; await Task.Delay(OperationInterval))
-        {
-            var result = await client.RewriteAsync(_accounts);
-            if (result.Error is null)
-                result = await client.ReadAsync([.. _accounts, .. _counters], Check);
-            if (result.Error is null)
-                return;
-            _checker.AddError(BankChecker.FinalReads, result.Text);
-        }
-
-        void Check(IReadOnlyList<string?> values)
-        {
-            _checker.AddBalances(BankChecker.FinalReads, [.. values.Take(_accounts.Length)]);
-            foreach (var (counter, value) in _counters.Zip(values.Skip(_accounts.Length)))
-                _checker.AddFinalCounter(counter, value);
         }
     }
 

@@ -1,6 +1,5 @@
 using Firecloud.Client;
 using Firecloud.Lab.Clients;
-using Firecloud.TestSupport.Checker;
 using static Firecloud.Lab.Bank.BankChecker;
 
 namespace Firecloud.Lab.Bank;
@@ -11,7 +10,7 @@ internal sealed class LibraryBankClient(IFirecloudClient client) : IBankClient
     public string Protocol => Library;
 
     public Task<LabResult> TransferAsync(Transfer transfer) =>
-        RunAsync(() =>
+        LabResult.OfAsync(() =>
             client.TransactAsync(transaction =>
                 Task.WhenAll(
                     AddAsync(transaction, transfer.From, -transfer.Amount),
@@ -22,27 +21,18 @@ internal sealed class LibraryBankClient(IFirecloudClient client) : IBankClient
         );
 
     public Task<LabResult> ReadAsync(IReadOnlyList<string> keys, Action<IReadOnlyList<string?>> onRead) =>
-        RunAsync(async () => onRead([.. (await client.SnapshotAsync(keys.Select(key => (StoreKey)key))).Select(e => e?.Text)]));
+        LabResult.OfAsync(async () =>
+            onRead([.. (await client.SnapshotAsync(keys.Select(key => (StoreKey)key))).Select(e => e?.Text)])
+        );
 
     /// <summary>Writes the current value of each key again in one transaction, which fails if a key remains locked.</summary>
     public Task<LabResult> RewriteAsync(IReadOnlyList<string> keys) =>
-        RunAsync(() => client.TransactAsync(transaction => Task.WhenAll(keys.Select(key => AddAsync(transaction, key, 0)))));
+        LabResult.OfAsync(() =>
+            client.TransactAsync(transaction => Task.WhenAll(keys.Select(key => AddAsync(transaction, key, 0))))
+        );
 
     public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
     private static async Task AddAsync(ITransaction transaction, string key, long amount) =>
         transaction.Put(key, Format(Parse((await transaction.GetAsync(key))?.Text) + amount));
-
-    private static async Task<LabResult> RunAsync(Func<Task> operation)
-    {
-        try
-        {
-            await operation();
-            return LabResult.Done(Response.Written());
-        }
-        catch (FirecloudException e)
-        {
-            return e.IsOutcomeUnknown ? LabResult.Unknown("unknown", e.Message) : LabResult.Refused("refused", e.Message);
-        }
-    }
 }

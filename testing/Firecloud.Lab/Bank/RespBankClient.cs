@@ -43,7 +43,7 @@ internal sealed class RespBankClient(RespLabClient connection, TimeSpan timeout)
             return await execute("EXEC") switch
             {
                 { IsError: true } error => RespLabClient.ToFailure(error),
-                { Items: [] } => LabResult.Refused("conflict"),
+                { Items: [] } => LabResult.Refused(LabResult.Conflict),
                 _ => LabResult.Done(Response.Written()),
             };
         }

@@ -84,7 +84,7 @@ internal static class CellScenarios
             );
         if (names.Contains(Growth))
             scenarios.Add(
-                new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => UntilSparesAsync(cells, 2 * CellSize), GrowAndShrinkAsync)
+                new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => cells.UntilSparesAsync(2 * CellSize), GrowAndShrinkAsync)
             );
         return scenarios;
     }
@@ -183,7 +183,7 @@ internal static class CellScenarios
     private static async Task ResizeAsync(CellLab lab, int count, (string, double)? step, params string[] arguments)
     {
         var cells = lab.Cells;
-        var control = await UntilSparesAsync(cells, arguments[0] == "add" ? CellSize : 0);
+        var control = await cells.UntilSparesAsync(arguments[0] == "add" ? CellSize : 0);
         var secretFile = Path.Combine(cells.Nodes.RootDirectory, "secret");
         await File.WriteAllTextAsync(secretFile, FirecloudStore.Secret, cells.Stop);
         FileModes.Set(secretFile, FileModes.OwnerOnlyFile);
@@ -229,7 +229,7 @@ internal static class CellScenarios
     private static async Task ReplaceAsync(CellLab lab)
     {
         var cells = lab.Cells;
-        await UntilSparesAsync(cells, 1);
+        await cells.UntilSparesAsync(1);
         var dead = cells.GetMembers((await cells.UntilMovesFinishedAsync()).FindCell(1)!)[0];
         await lab.InjectAsync(new Outage([dead], []));
         await cells.UntilMapAsync("a spare has replaced the dead member", map =>
@@ -237,15 +237,5 @@ internal static class CellScenarios
         );
         await cells.UntilHealthyAsync();
         lab.Retire(dead);
-    }
-
-    private static async Task<ControlPlaneStatus> UntilSparesAsync(ProcessCells cells, int count)
-    {
-        var status = await cells.UntilAsync(0, $"knows of a balancer and of {count} spares", s =>
-            s.ScaleOut?.ControlPlane is { BalancerNode: not null } control
-            && control.Nodes.All(node => node.Reachable)
-            && control.Nodes.Count(node => node.Spare) >= count
-        );
-        return status.ScaleOut!.ControlPlane!;
     }
 }

@@ -1,3 +1,4 @@
+using Firecloud.Client;
 using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Clients;
@@ -8,11 +9,30 @@ namespace Firecloud.Lab.Clients;
 /// <param name="Text">The complete error message.</param>
 internal sealed record LabResult(Response Response, string? Error, string Text = "")
 {
+    /// <summary>The error category of a transaction that was aborted because a watched key had changed.</summary>
+    public const string Conflict = "conflict";
+
     public static LabResult Done(Response response) => new(response, null);
 
     public static LabResult Refused(string error, string text = "") => new(Response.Refused, error, text);
 
     public static LabResult Unknown(string error, string text = "") => new(Response.Unknown, error, text);
+
+    /// <summary>Runs calls of the .NET client and returns their outcome.</summary>
+    public static async Task<LabResult> OfAsync(Func<Task> calls)
+    {
+        try
+        {
+            await calls();
+            return Done(Response.Written());
+        }
+        catch (FirecloudException e)
+        {
+            return e is FirecloudRefusedException refused
+                ? Refused($"{refused.Reason}", e.Message)
+                : Unknown("Unknown", e.Message);
+        }
+    }
 }
 
 /// <summary>A client for fault-injection tests that runs one operation at a time.</summary>

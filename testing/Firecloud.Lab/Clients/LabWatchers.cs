@@ -10,36 +10,46 @@ namespace Firecloud.Lab.Clients;
 /// <summary>Runs watchers and writers on one key prefix, and verifies the events that the watchers receive.</summary>
 internal sealed class LabWatchers : IAsyncDisposable
 {
-    private const string Prefix = "watched/";
     private const int Writers = 3;
-    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan CatchUpTimeout = TimeSpan.FromSeconds(30);
 
     private readonly HistoryRecorder _recorder = new();
     private readonly CancellationTokenSource _stopWriting = new();
     private readonly CancellationTokenSource _stopWatching = new();
     private readonly FirecloudClient[] _clients;
-    private readonly LibraryLabClient _writer;
+    private readonly ILabClient _writer;
+    private readonly string _prefix;
+    private readonly TimeSpan _writeInterval;
     private readonly ConcurrentQueue<WatchObservation>[] _events;
     private readonly Task _writing;
     private readonly Task[] _watching;
 
-    private LabWatchers(FirecloudClient[] clients, int seed)
+    /// <summary>Starts the watchers and the writers.</summary>
+    /// <param name="clients">The client of each watcher, which this object disposes.</param>
+    /// <param name="writer">The client that all writers share.</param>
+    /// <param name="prefix">A prefix that has no keys yet.</param>
+    /// <param name="interval">The average time between two writes.</param>
+    /// <param name="seed">The random seed.</param>
+    public LabWatchers(FirecloudClient[] clients, ILabClient writer, string prefix, TimeSpan interval, int seed)
     {
-        (_clients, _writer) = (clients, new LibraryLabClient(clients[0]));
+        (_clients, _writer, _prefix, _writeInterval) = (clients, writer, prefix, interval * Writers);
         _events = [.. clients.Select(_ => new ConcurrentQueue<WatchObservation>())];
-        _watching = [.. clients.Select((_, i) => Task.Run(() => WatchAsync(i)))];
+        _watching = [.. clients.Select((_, i) => Task.Run(() => WatchAsync(i, seed)))];
         _writing = Task.WhenAll(Enumerable.Range(0, Writers).Select(i => Task.Run(() => WriteAsync(i, new Random(seed + i)))));
     }
 
-    public static async Task<LabWatchers> StartAsync(Func<Task<FirecloudClient>> connect, int watchers, int seed) =>
-        new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => connect())), seed);
+    public static async Task<LabWatchers> StartAsync(Func<Task<FirecloudClient>> connect, int watchers, int seed)
+    {
+        var clients = await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => connect()));
+        return new(clients, new LibraryLabClient(clients[0]), "watched/", TimeSpan.FromMilliseconds(10) / Writers, seed);
+    }
 
     /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
+    /// <param name="requiresKeys">Whether it is a violation if the writers have left no key.</param>
     /// <returns>
     /// The number of change events, the number of events that warned of missed changes, and a description of each violation.
     /// </returns>
-    public async Task<(int Changes, int Gaps, IReadOnlyList<string> Violations)> StopAsync()
+    public async Task<(int Changes, int Gaps, IReadOnlyList<string> Violations)> StopAsync(bool requiresKeys = true)
     {
         await _stopWriting.CancelAsync();
         await _writing;
@@ -61,7 +71,7 @@ internal sealed class LabWatchers : IAsyncDisposable
                 .SelectMany((t, i) => WatchChecker.Check(history, t, existing).Take(3).Select(w => $"watcher {i}, {w}"))
                 .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch ended unexpectedly: {w.Exception}"))
                 .ToList();
-            if (failedReads > 0 || existing.Count == 0)
+            if (failedReads > 0 || (requiresKeys && existing.Count == 0))
                 violations.Add(
                     $"final read of the watched keys: {existing.Count} keys exist, and {failedReads} keys could not be read"
                 );
@@ -85,13 +95,13 @@ internal sealed class LabWatchers : IAsyncDisposable
     {
         for (var i = 0; !_stopWriting.IsCancellationRequested; i++)
         {
-            var (key, writes) = ($"{Prefix}{number}.{i}", random.Next(1, 4));
+            var (key, writes) = ($"{_prefix}{number}.{i}", random.Next(1, 4));
             for (var write = 0; write < writes; write++)
             {
                 await RunAsync(
                     write > 0 && random.Next(3) == 0 ? Operation.Delete(number, key) : Operation.Put(number, key, $"{write}")
                 );
-                await Task.Delay(WriteInterval * 2 * random.NextDouble());
+                await Task.Delay(_writeInterval * 2 * random.NextDouble());
             }
         }
     }
@@ -104,12 +114,12 @@ internal sealed class LabWatchers : IAsyncDisposable
         return result;
     }
 
-    private async Task WatchAsync(int number)
+    private async Task WatchAsync(int number, int seed)
     {
         var client = _clients[number];
         var nodes = client.Nodes.Contacts.Order(StringComparer.Ordinal).ToArray();
-        client.Nodes.PreferredNode = nodes[number % nodes.Length];
-        await foreach (var watchEvent in client.WatchAsync(Prefix, cancellationToken: _stopWatching.Token))
+        client.Nodes.PreferredNode = nodes[(number + (long)seed) % nodes.Length];
+        await foreach (var watchEvent in client.WatchAsync(_prefix, cancellationToken: _stopWatching.Token))
         {
             if (watchEvent.Kind == WatchEventKind.CaughtUp)
                 continue;

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Net.Security;
 using System.Net.Sockets;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clients;
@@ -17,6 +18,12 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
     /// <summary>Sends one command and returns its reply.</summary>
     public delegate Task<RespReply> Execute(params string[] command);
 
+    /// <summary>Gets the TLS options, or null for a plain connection.</summary>
+    public SslClientAuthenticationOptions? Tls { get; init; }
+
+    /// <summary>Gets the credentials with which each connection logs in, or null for anonymous access.</summary>
+    public (string User, string Password)? Login { get; init; }
+
     /// <summary>Converts an error reply to a refused or an unknown result.</summary>
     public static LabResult ToFailure(RespReply error)
     {
@@ -33,15 +40,20 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         using var deadline = new CancellationTokenSource(timeout);
         try
         {
-            _client ??= await RespClient.ConnectAsync(host, port, cancellationToken: deadline.Token);
+            if (_client is null && await ConnectAsync(deadline.Token) is { IsError: true } denial)
+            {
+                await DisposeAsync();
+                return ToFailure(denial);
+            }
         }
-        catch (Exception e) when (e is SocketException or OperationCanceledException)
+        catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
+            await DisposeAsync();
             return LabResult.Refused("no connection");
         }
         try
         {
-            return await commands(command => _client.ExecuteAsync(command, deadline.Token));
+            return await commands(command => _client!.ExecuteAsync(command, deadline.Token));
         }
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
@@ -55,6 +67,20 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         if (_client is { } client)
             await client.DisposeAsync();
         _client = null;
+    }
+
+    // Returns the reply to the login, if there is one.
+    private async Task<RespReply?> ConnectAsync(CancellationToken deadline)
+    {
+        _client = await RespClient.ConnectAsync(host, port, Tls is null ? null : AuthenticateAsync, deadline);
+        return Login is var (user, password) ? await _client.ExecuteAsync(["AUTH", user, password], deadline) : null;
+
+        async Task<Stream> AuthenticateAsync(Stream stream)
+        {
+            var secure = new SslStream(stream);
+            await secure.AuthenticateAsClientAsync(Tls, deadline);
+            return secure;
+        }
     }
 
     private static string[] ToCommand(Operation operation) =>

@@ -64,10 +64,16 @@ internal sealed class ProcessCells : IAsyncDisposable
     public CancellationToken Stop { get; init; }
 
     /// <summary>Starts all nodes, and waits until the members of each initial cell vote. Only cell 0 is in the cluster.</summary>
-    public async Task StartAsync()
+    public Task StartAsync()
     {
         for (var node = 0; node < Nodes.Count; node++)
             Nodes.Start(node);
+        return ConnectAsync();
+    }
+
+    /// <summary>Waits until the members of each initial cell vote. The caller must have started them.</summary>
+    public async Task ConnectAsync()
+    {
         _client = FirecloudClient.Create(Seeds, _clientOptions);
         for (var node = 0; node < _cells * CellSize; node++)
             await UntilAsync(node, "sees all members vote", IsCellComplete);
@@ -195,6 +201,30 @@ internal sealed class ProcessCells : IAsyncDisposable
         }
     }
 
+    /// <summary>Waits until node 0 knows of a balancer and of at least so many spares.</summary>
+    public async Task<ControlPlaneStatus> UntilSparesAsync(int count)
+    {
+        var status = await UntilAsync(0, $"knows of a balancer and of {count} spares", s =>
+            s.ScaleOut?.ControlPlane is { BalancerNode: not null } control
+            && control.Nodes.All(node => node.Reachable)
+            && control.Nodes.Count(node => node.Spare) >= count
+        );
+        return status.ScaleOut!.ControlPlane!;
+    }
+
+    /// <summary>Returns the cluster map of a node, or null if the node does not respond.</summary>
+    public async Task<ClusterMap?> TryGetMapAsync(int node)
+    {
+        var request = Client.Nodes.RequestAsync(
+            Nodes.Addresses[node],
+            ActorNames.Master,
+            new ConfigurationRequest(),
+            RequestTimeout,
+            Stop
+        );
+        return await request.AsResult() is Done<object> { Value: ConfigurationReply reply } ? reply.Placement?.Map : null;
+    }
+
     /// <summary>Waits until the status of a node meets a condition, and returns that status.</summary>
     /// <param name="node">The index of the node.</param>
     /// <param name="description">A description of the condition, which follows the words "in which it".</param>
@@ -261,16 +291,4 @@ internal sealed class ProcessCells : IAsyncDisposable
         Nodes.Addresses[node].Split(':') is [var host, var port]
             ? new Member(host, int.Parse(port, CultureInfo.InvariantCulture))
             : throw new UnreachableException();
-
-    private async Task<ClusterMap?> TryGetMapAsync(int node)
-    {
-        var request = Client.Nodes.RequestAsync(
-            Nodes.Addresses[node],
-            ActorNames.Master,
-            new ConfigurationRequest(),
-            RequestTimeout,
-            Stop
-        );
-        return await request.AsResult() is Done<object> { Value: ConfigurationReply reply } ? reply.Placement?.Map : null;
-    }
 }

@@ -129,6 +129,17 @@ internal sealed class ServerProcess : IAsyncDisposable
                 }
             });
 
+    /// <summary>Removes and returns the lines of <see cref="Log"/>.</summary>
+    public string[] DrainLog()
+    {
+        lock (_lines)
+        {
+            var lines = _lines.ToArray();
+            _lines.Clear();
+            return lines;
+        }
+    }
+
     /// <summary>Kills the server with SIGKILL and waits until it has exited.</summary>
     public async Task KillAsync()
     {

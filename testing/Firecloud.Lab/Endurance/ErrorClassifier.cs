@@ -1,0 +1,82 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
+using static Firecloud.Lab.Endurance.FaultInjector;
+
+namespace Firecloud.Lab.Endurance;
+
+/// <summary>Decides which fault, if any, explains a client error or a warning of a node.</summary>
+internal static partial class ErrorClassifier
+{
+    private static readonly TimeSpan Grace = TimeSpan.FromSeconds(2);
+
+    // The errors that unavailability can cause. Any other error, such as a denied permission, is never explained.
+    private static readonly string[] AvailabilityErrors =
+    [
+        "no connection",
+        "connection lost",
+        "timeout",
+        "Unknown",
+        "NoQuorum",
+        "Unavailable",
+        "TimedOut",
+    ];
+
+    /// <summary>Returns an event for every line of a node's output that is not an informational log entry.</summary>
+    public static RunEvent? ParseWarning(int node, string line)
+    {
+        var match = LogEntry().Match(line);
+        if (match.Groups["level"].Value == "info")
+            return null;
+        var at = match.Success
+            ? DateTime.Parse(match.Groups["time"].Value, CultureInfo.InvariantCulture, DateTimeStyles.RoundtripKind)
+            : DateTime.UtcNow;
+        var (source, text) = match.Success
+            ? ($"F{match.Groups["id"].Value}", line[match.Groups["level"].Index..])
+            : ("output", line);
+        return new RunEvent(at, at, EventKind.Warning, source, text) { Nodes = [node] };
+    }
+
+    /// <summary>Returns the first of the faults and conditions that coincides with an error and permits it, or null.</summary>
+    public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
+        causes.FirstOrDefault(cause => error.To >= cause.From && error.From - cause.To <= Grace && Permits(cause, error));
+
+    private static bool Permits(RunEvent cause, RunEvent error) =>
+        error.Kind switch
+        {
+            EventKind.Warning => PermitsWarning(cause.Source, error),
+            EventKind.Refused or EventKind.Unknown => PermitsClientError(cause, error, error.Text.Split(':')[0]),
+            _ => false,
+        };
+
+    private static bool PermitsClientError(RunEvent cause, RunEvent error, string code) =>
+        AvailabilityErrors.Contains(code, StringComparer.OrdinalIgnoreCase)
+        && (
+            cause.Source == NoQuorum
+            || error.Nodes.Any(cause.Nodes.Contains)
+            // A write that is in flight when the owner of its key fails can end as unknown at any node.
+            || (code is "Unknown" or "UNKNOWN" && cause.Nodes.Contains(Master))
+        );
+
+    private static bool PermitsWarning(string cause, RunEvent warning)
+    {
+        var isNodeStarting = cause is Startup or CellChange or Kill or LostDisk;
+        var isNodeSlow = cause is Pause or Sampler.ProcessorStall or Sampler.Saturation;
+        var isNodeUnreachable = isNodeStarting || cause is Pause or Partition or NoQuorum;
+        return warning.Source switch
+        {
+            "F105" => isNodeUnreachable || isNodeSlow || cause is LinkFailure,
+            "F106" => isNodeUnreachable || isNodeSlow,
+            "F112" or "F127" => isNodeSlow,
+            "F202" or "F205" => isNodeStarting,
+            "F214" => isNodeSlow || cause is Sampler.DiskStall,
+            "F206" or "F270" or "F315" => cause is CellChange or Pause or Partition or NoQuorum,
+            // Akka.Remote reports an unreachable peer without an event ID.
+            "F0" when warning.Text.Contains("to associate with", StringComparison.Ordinal) => isNodeUnreachable
+                || (cause is SecureCluster.ClientExit && warning.Text.Contains("firecloud-client@", StringComparison.Ordinal)),
+            _ => false,
+        };
+    }
+
+    [GeneratedRegex(@"^(?<time>\d{4}-\S+Z) (?<level>\w+): \S*\[(?<id>\d+)\]")]
+    private static partial Regex LogEntry();
+}
