@@ -16,7 +16,7 @@ usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seco
 --seconds N      scale every scenario to last N seconds
 --minutes N      run mixed workloads under random faults for N minutes (default: 90)
 --keys N         load N keys before the endurance run (default: 1000000)
---rate N         pace the endurance run at N steps per second (default: 150)
+--rate N         pace the endurance run at N steps per second (default: 75)
 --settings FILE  apply the HOCON settings in FILE to all nodes
 --out FOLDER     write the result table, one timeline per scenario, the logs and results.json to FOLDER
 TEXT

@@ -30,5 +30,7 @@
   href: simulator-reference.md
 - name: Fault injection
   href: fault-injection.md
+- name: Endurance run
+  href: endurance.md
 - name: Performance
   href: performance.md

@@ -263,7 +263,7 @@ internal sealed record LabArguments
     public int Keys { get; init; } = 1_000_000;
 
     /// <summary>Gets the number of steps per second of all workloads of an endurance run together.</summary>
-    public int Rate { get; init; } = 150;
+    public int Rate { get; init; } = 75;
 
     public int? Seed { get; init; }
 

@@ -14,7 +14,9 @@ internal static class EnduranceReport
     // Only these nodes run throughout the last two thirds.
     private static readonly string[] JudgedNodes = ["node 0", "node 1"];
 
-    /// <summary>Reads the events and samples in a directory, and writes report.md, errors.txt and one SVG file per metric.</summary>
+    /// <summary>
+    /// Reads the events and samples in a directory, and writes report.md, errors.txt and one SVG file per metric.
+    /// </summary>
     public static (bool IsCorrect, bool LevelsOff, string Summary) Write(string directory)
     {
         var (events, samples) = (RunLog.ReadEvents(directory), RunLog.ReadMeasurements(directory).ToLookup(m => m.Metric));
@@ -72,7 +74,8 @@ internal static class EnduranceReport
                 .. violations.Concat(unexplained.Select(e => e.Event)).Take(MaxListed).Select(e => $"- {Format(e)}"),
                 "\n## Levels\n\n| Metric | Series | Second third | Last third | Levels off |\n| --- | --- | ---: | ---: | --- |",
                 .. levels.Select(l =>
-                    $"| {l.Title} | {l.Series} | {l.Result.Middle:0.##} | {l.Result.Last:0.##} | {(l.Result.LevelsOff ? "yes" : "NO")} |"
+                    $"| {l.Title} | {l.Series} | {l.Result.Middle:0.##} | {l.Result.Last:0.##} | "
+                    + (l.Result.LevelsOff ? "yes |" : "NO |")
                 ),
                 "\n## Plots\n",
                 .. plotted.Select(metric => $"![{metric.Title}]({metric.Name}.svg)"),

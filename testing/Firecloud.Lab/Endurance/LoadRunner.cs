@@ -36,7 +36,9 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
     public async Task DelayAsync(TimeSpan time) =>
         await Task.Delay(time, end).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
-    /// <summary>Repeats a step until the load ends. A client does not make up for the steps that it misses during a fault.</summary>
+    /// <summary>
+    /// Repeats a step until the load ends. A client does not make up for the steps that it misses during a fault.
+    /// </summary>
     public async Task RepeatAsync(string workload, TimeSpan interval, Func<Task> step)
     {
         using var timer = new PeriodicTimer(interval);
@@ -95,7 +97,9 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
             ? new(this, workload, index, cluster.CreateRedisClient(index))
             : new(this, workload, null, new LibraryLabClient(client));
 
-    /// <summary>A client whose operations are recorded. It closes a Redis connection, but does not dispose a .NET client.</summary>
+    /// <summary>
+    /// A client whose operations are recorded. It closes a Redis connection, but does not dispose a .NET client.
+    /// </summary>
     public sealed class RecordedClient(LoadRunner load, string workload, int? node, ILabClient inner) : ILabClient
     {
         public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>

@@ -43,7 +43,9 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
         new("requests", "Backlog: pending requests", 20, "firecloud_requests_pending"),
     ];
 
-    /// <summary>Compares the medians of the second and the last third of a run. A series without samples does not level off.</summary>
+    /// <summary>
+    /// Compares the medians of the second and the last third of a run. A series without samples does not level off.
+    /// </summary>
     public (double Middle, double Last, bool LevelsOff) Judge(IReadOnlyList<Measurement> series, DateTime from, DateTime to)
     {
         var (middle, last) = (GetMedian(third: 1), GetMedian(third: 2));

@@ -13,7 +13,9 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Endurance;
 
-/// <summary>Four members and four spares with a member secret, a client secret, TLS, users and otherwise default settings.</summary>
+/// <summary>
+/// Four members and four spares with a member secret, a client secret, TLS, users and otherwise default settings.
+/// </summary>
 internal sealed class SecureCluster : IAsyncDisposable
 {
     public const int Members = ProcessCells.CellSize;

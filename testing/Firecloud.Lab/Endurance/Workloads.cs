@@ -11,7 +11,9 @@ using static Firecloud.Lab.Endurance.SecureCluster;
 
 namespace Firecloud.Lab.Endurance;
 
-/// <summary>The workloads of an endurance run. See docs/internals/endurance.md for the property that each of them checks.</summary>
+/// <summary>
+/// The workloads of an endurance run. See docs/internals/endurance.md for the property that each of them checks.
+/// </summary>
 internal sealed class Workloads(LoadRunner load, int keys, int seed)
 {
     private const string Data = "data";

@@ -1,0 +1,170 @@
+using Firecloud.Lab.Endurance;
+using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using static Firecloud.Lab.Endurance.DataSetChecker;
+
+namespace Firecloud.IntegrationTests.Lab;
+
+public class EnduranceTests
+{
+    private static readonly DateTime Start = new(2026, 1, 1, 0, 0, 0, DateTimeKind.Utc);
+
+    [Theory]
+    [InlineData(Outcome.Done, false, true)]
+    [InlineData(Outcome.Refused, true, false)]
+    [InlineData(Outcome.Unknown, true, true)]
+    public void Data_set_checker_accepts_only_the_values_that_an_outcome_allows(Outcome outcome, bool allowsOld, bool allowsNew)
+    {
+        var checker = new DataSetChecker(2);
+        checker.EndWrite(0, checker.BeginWrite(), outcome);
+        Assert.Equal(allowsOld, checker.CheckRead(0, GetValue(0, 0)) is null);
+        Assert.Equal(allowsNew, checker.CheckRead(0, GetValue(0, 1)) is null);
+        Assert.NotNull(checker.CheckRead(0, null));
+        Assert.NotNull(checker.CheckRead(1, GetValue(0, 0)));
+    }
+
+    [Fact]
+    public async Task Data_set_checker_finds_a_missing_a_repeated_and_a_stale_key_in_a_scan()
+    {
+        var checker = new DataSetChecker(2);
+        Assert.Null(await ScanAsync(1, 0));
+        Assert.Equal("1 of 2 keys are missing", await ScanAsync(1));
+        Assert.NotNull(await ScanAsync(1, 1));
+        checker.EndWrite(0, checker.BeginWrite(), Outcome.Done);
+        Assert.NotNull(await ScanAsync(1, 0));
+
+        Task<string?> ScanAsync(params int[] keys) =>
+            checker.CheckScanAsync(keys.Select(key => (GetKey(key), GetValue(key, 0))).ToAsyncEnumerable());
+    }
+
+    [Theory]
+    [InlineData("v", 11, true)]
+    [InlineData(null, 11, true)]
+    [InlineData(null, 9, false)]
+    [InlineData("v", 13, false)]
+    [InlineData("other", 9, false)]
+    public void Session_must_keep_its_value_exactly_until_it_expires(string? value, int second, bool isValid) =>
+        Assert.Equal(
+            isValid,
+            new Session("k", "v", TimeSpan.FromSeconds(10), At(0), At(2)).CheckRead(value, At(second), At(second)) is null
+        );
+
+    [Theory]
+    [InlineData(Outcome.Done)]
+    [InlineData(Outcome.Refused)]
+    [InlineData(Outcome.Unknown)]
+    public void Queue_checker_finds_lost_repeated_and_refused_jobs(Outcome outcome)
+    {
+        var checker = new QueueChecker();
+        var (early, late) = (checker.BeginPush(), checker.BeginPush());
+        Assert.Null(checker.Deliver(early));
+        Assert.Equal(outcome == Outcome.Refused, checker.EndPush(early, outcome, At(0)) is not null);
+        Assert.Null(checker.EndPush(late, outcome, At(2)));
+        Assert.Null(checker.CheckDelivered(At(1)));
+        Assert.Equal(outcome == Outcome.Done, checker.CheckDelivered(At(3)) is not null);
+        Assert.Equal(outcome == Outcome.Refused, checker.Deliver(late) is not null);
+        Assert.NotNull(checker.Deliver(late));
+    }
+
+    [Fact]
+    public void Lock_checker_finds_two_holders_and_a_repeated_token()
+    {
+        using var lost = new CancellationTokenSource();
+        var checker = new LockChecker();
+        Assert.Null(checker.Acquire("1", lost.Token));
+        lost.Cancel();
+        Assert.Null(checker.Acquire("2", default));
+        checker.Release("1");
+        Assert.Contains("concurrently", checker.Acquire("3", default), StringComparison.Ordinal);
+        checker.Release("3");
+        Assert.Contains("was followed by", checker.Acquire("3", default), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(2, 2, 15, "NOQUORUM", true)]
+    [InlineData(2, 2, 5, "NOQUORUM", false)]
+    [InlineData(2, 2, 25, "NOQUORUM", false)]
+    [InlineData(2, 2, 15, "NOPERM", false)]
+    [InlineData(0, 1, 15, "NOQUORUM", false)]
+    [InlineData(0, 1, 15, "UNKNOWN", true)]
+    [InlineData(2, 1, 15, "UNKNOWN", false)]
+    public void Client_error_is_explained_only_by_a_fault_that_permits_it(
+        int killed,
+        int node,
+        int second,
+        string code,
+        bool expected
+    )
+    {
+        var fault = new RunEvent(At(10), At(20), EventKind.Fault, FaultInjector.Kill, "") { Nodes = [killed] };
+        var kind = code == "UNKNOWN" ? EventKind.Unknown : EventKind.Refused;
+        var error = new RunEvent(At(second), At(second), kind, "data", $"{code}: text") { Nodes = [node] };
+        Assert.Equal(expected, ErrorClassifier.FindCause(error, [fault]) is not null);
+    }
+
+    [Theory]
+    [InlineData("2026-01-01T00:00:15.000Z info: links[206] text", true)]
+    [InlineData("2026-01-01T00:00:15.000Z warn: UdpTransport[106] text", true)]
+    [InlineData("2026-01-01T00:00:05.000Z warn: UdpTransport[106] text", false)]
+    [InlineData("2026-01-01T00:00:15.000Z fail: replica[213] DIVERGENCE", false)]
+    [InlineData("2026-01-01T00:00:15.000Z fail: gateway[0] NullReferenceException", false)]
+    [InlineData("Unhandled exception.", false)]
+    public void Log_line_is_accepted_only_if_it_is_informational_or_explained(string line, bool expected)
+    {
+        RunEvent[] faults = [new(At(10), DateTime.MaxValue, EventKind.Fault, FaultInjector.Kill, "")];
+        var warning = ErrorClassifier.ParseWarning(0, line);
+        Assert.Equal(expected, warning is null || ErrorClassifier.FindCause(warning, faults) is not null);
+    }
+
+    [Fact]
+    public void Series_levels_off_after_a_warm_up_and_despite_spikes_but_not_with_a_leak_or_without_samples()
+    {
+        Assert.True(LevelsOff(90, time => time % 7 == 0 ? 100 * time : Math.Min(300, 10 * time)));
+        Assert.False(LevelsOff(90, time => 300 + 2 * time));
+        Assert.False(LevelsOff(60, _ => 300));
+
+        static bool LevelsOff(int samples, Func<int, double> value) =>
+            Metric
+                .Handles.Judge(
+                    [.. Enumerable.Range(0, samples).Select(t => new Measurement(At(t), "", "", value(t)))],
+                    At(0),
+                    At(90)
+                )
+                .LevelsOff;
+    }
+
+    [Fact]
+    public void Plan_has_every_kind_of_fault_and_does_not_restart_the_judged_nodes()
+    {
+        var duration = TimeSpan.FromMinutes(90);
+        var plan = FaultInjector.Plan(1, duration).ToList();
+        Assert.Equivalent(plan, FaultInjector.Plan(1, duration).ToList());
+        Assert.Equal(6, plan.DistinctBy(fault => fault.Name).Count());
+        Assert.DoesNotContain(plan, fault =>
+            fault.Name is FaultInjector.Kill or FaultInjector.LostDisk
+            && (fault.Nodes.Contains(1) || (fault.Nodes.Contains(0) && fault.At > duration / 4))
+        );
+    }
+
+    [Theory]
+    [InlineData(nameof(EventKind.Violation))]
+    [InlineData(nameof(EventKind.Failure))]
+    [InlineData(nameof(EventKind.Refused))]
+    public void Report_passes_only_a_finished_run_without_problems(string problem)
+    {
+        using var directory = new WorkDirectory();
+        var log = new RunLog(directory.Path);
+        log.Add(EventKind.Load, "run", "");
+        log.Measure(Metric.Memory.Name, "node 0", 100);
+        Assert.False(EnduranceReport.Write(directory.Path).IsCorrect);
+        log.Add(EventKind.Finished, "run", "");
+        Assert.True(EnduranceReport.Write(directory.Path).IsCorrect);
+        log.Add(Enum.Parse<EventKind>(problem), "data", "planted");
+        Assert.False(EnduranceReport.Write(directory.Path).IsCorrect);
+        Assert.Contains("planted", File.ReadAllText(Path.Combine(directory.Path, "report.md")), StringComparison.Ordinal);
+        Assert.True(File.Exists(Path.Combine(directory.Path, "memory.svg")));
+    }
+
+    private static DateTime At(int second) => Start.AddSeconds(second);
+}
