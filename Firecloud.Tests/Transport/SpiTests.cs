@@ -168,6 +168,15 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Association_that_closes_before_the_handshake_does_not_make_Akka_retry_the_handshake()
+    {
+        var (local, remote) = await Connect(await Start(), await Start());
+        Close(remote);
+        await UdpSystem.Until(() => local.DisassociatedCount == 1, "Disassociated");
+        Assert.True(local.Handle.Write(ByteString.CopyFromUtf8("handshake")));
+    }
+
+    [Fact]
     public async Task Shutdown_flushes_pending_messages_and_closes_the_associations_of_the_peer()
     {
         var (a, b) = (await Start("advanced.shutdown-flush = 10 s"), await Start());

@@ -25,6 +25,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     // True once the handle is registered with the fast path. Only Akka's writer uses this field.
     private bool _isRegistered;
+    private bool _hasWritten;
     private volatile bool _isAkkaBackpressured;
     private volatile bool _isClosed;
 
@@ -74,8 +75,11 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
         _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false);
+        // Akka ignores Disassociated until it has written its handshake. If a closed association rejected that write, the peer
+        // would be unreachable until the handshake times out.
         if (_isAkkaBackpressured)
-            return false;
+            return !_hasWritten && _association.Sender.IsClosed && _owner.CountDropped();
+        _hasWritten = true;
         Backlog.OnWritten(payload.Span);
         // Enable the fast path only after Akka has written an actor message to this association. If both endpoints connect
         // concurrently, two associations exist, and the peer reads from only one. Akka sends acknowledgements on both, so only an
