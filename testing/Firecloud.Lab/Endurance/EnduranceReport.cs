@@ -26,7 +26,12 @@ internal static class EnduranceReport
         [
             .. events.Where(e => e.Kind == EventKind.Fault).GroupBy(e => (e.From, e.Source), (_, g) => g.Last()),
         ];
-        RunEvent[] causes = [.. faults, .. events.Where(e => e.Kind == EventKind.Condition)];
+        RunEvent[] causes =
+        [
+            .. faults,
+            .. events.Where(e => e.Kind == EventKind.Condition),
+            .. ErrorClassifier.FindCollectionPauses(samples[Metric.Collections.Name]),
+        ];
         var errors = events
             .Where(e => e.Kind is EventKind.Refused or EventKind.Unknown or EventKind.Warning or EventKind.Failure)
             .OrderBy(e => e.From)
@@ -36,9 +41,10 @@ internal static class EnduranceReport
             Path.Combine(directory, "errors.txt"),
             errors.Select(e => $"[{e.Cause ?? "UNEXPLAINED"}] {Format(e.Event)}")
         );
+        var isJudged = load.To - load.From >= MinJudgedDuration && events.Max(e => e.From) > load.To - (load.To - load.From) / 3;
         var levels = (
             from metric in Metric.All
-            where metric.Allowance is not null && load.To - load.From >= MinJudgedDuration
+            where metric.Allowance is not null && isJudged
             from series in GetJudgedSeries(metric, samples[metric.Name])
             select (
                 metric.Title,
@@ -58,7 +64,7 @@ internal static class EnduranceReport
             - Unexplained errors: {unexplained.Count} {Count(unexplained.Select(e => e.Event.Source))}
             - Explained errors and warnings, by cause: {Count(errors.Select(e => e.Cause).OfType<string>())}
             - Series that level off: {(
-                levels is [] ? "not judged in a short run" : $"{levels.Count - growing} of {levels.Count}"
+                levels is [] ? "too early to judge" : $"{levels.Count - growing} of {levels.Count}"
             )}
             """;
         Metric[] plotted = [.. Metric.All.Where(metric => samples.Contains(metric.Name))];

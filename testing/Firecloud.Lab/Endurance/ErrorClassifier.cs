@@ -7,6 +7,9 @@ namespace Firecloud.Lab.Endurance;
 /// <summary>Decides which fault, if any, explains a client error or a warning of a node.</summary>
 internal static partial class ErrorClassifier
 {
+    private const string CollectionPause = "garbage collection";
+    private const double LinkTimeoutSeconds = 0.1;
+
     private static readonly TimeSpan Grace = TimeSpan.FromSeconds(2);
 
     // The errors that unavailability can cause. Any other error, such as a denied permission, is never explained.
@@ -40,6 +43,13 @@ internal static partial class ErrorClassifier
     public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
         causes.FirstOrDefault(cause => error.To >= cause.From && error.From - cause.To <= Grace && Permits(cause, error));
 
+    /// <summary>Returns the sampling intervals in which garbage collection has paused a node for the link timeout.</summary>
+    public static IEnumerable<RunEvent> FindCollectionPauses(IEnumerable<Measurement> totals) =>
+        from node in totals.GroupBy(total => total.Series)
+        from pair in node.Zip(node.Skip(1))
+        where pair.Second.Value - pair.First.Value >= LinkTimeoutSeconds
+        select new RunEvent(pair.First.At, pair.Second.At, EventKind.Condition, CollectionPause, node.Key);
+
     private static bool Permits(RunEvent cause, RunEvent error) =>
         error.Kind switch
         {
@@ -64,18 +74,21 @@ internal static partial class ErrorClassifier
         var isNodeUnreachable = isNodeStarting || cause is Pause or Partition or NoQuorum;
         return warning.Source switch
         {
-            "F105" => isNodeUnreachable || isNodeSlow || cause is LinkFailure,
-            "F106" => isNodeUnreachable || isNodeSlow,
+            "F105" => isNodeUnreachable || isNodeSlow || cause is LinkFailure or CollectionPause,
+            "F106" or "F270" => isNodeUnreachable || isNodeSlow,
             "F112" or "F127" => isNodeSlow,
             "F202" or "F205" => isNodeStarting,
             "F214" => isNodeSlow || cause is Sampler.DiskStall,
-            "F206" or "F270" or "F315" => cause is CellChange or Pause or Partition or NoQuorum,
+            "F206" or "F315" => cause is CellChange or Pause or Partition or NoQuorum,
             // Akka.Remote reports an unreachable peer without an event ID.
-            "F0" when warning.Text.Contains("to associate with", StringComparison.Ordinal) => isNodeUnreachable
+            "F0" when AssociationFailure().IsMatch(warning.Text) => isNodeUnreachable
                 || (cause is SecureCluster.ClientExit && warning.Text.Contains("firecloud-client@", StringComparison.Ordinal)),
             _ => false,
         };
     }
+
+    [GeneratedRegex("^warn: .*(AssociationError|Tried to associate)")]
+    private static partial Regex AssociationFailure();
 
     [GeneratedRegex(@"^(?<time>\d{4}-\S+Z) (?<level>\w+): \S*\[(?<id>\d+)\]")]
     private static partial Regex LogEntry();

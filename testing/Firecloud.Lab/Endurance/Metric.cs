@@ -19,6 +19,12 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
     public static readonly Metric P99 = new("p99", "p99 of successful operations (ms)", 10);
     public static readonly Metric Throughput = new("throughput", "Successful operations per second", null);
     public static readonly Metric Cpu = new("cpu", "Processor use (cores)", 0.02);
+    public static readonly Metric Collections = new(
+        "collections",
+        "Total pause for garbage collection (s)",
+        null,
+        "dotnet_gc_pause_time_seconds_total"
+    );
 
     public static readonly IReadOnlyList<Metric> All =
     [
@@ -31,7 +37,7 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
         P99,
         Throughput,
         Cpu,
-        new("collections", "Total pause for garbage collection (s)", null, "dotnet_gc_pause_time_seconds_total"),
+        Collections,
         new("keys", "Keys", 0, "firecloud_keys"),
         new("tombstones", "Backlog: tombstones", 500, "firecloud_tombstones"),
         new("garbage", "Backlog: garbage pages", 500, "firecloud_pages_garbage"),

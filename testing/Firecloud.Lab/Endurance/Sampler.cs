@@ -31,7 +31,7 @@ internal sealed class Sampler(LoadRunner load)
             load.RepeatAsync("sampler", Interval, SampleAsync),
             load.RepeatAsync("sampler", TimeSpan.FromSeconds(1), DetectSaturationAsync),
             ProbeAsync(ProcessorStall, pauseMs: 0, () => load.End.WaitHandle.WaitOne(20)),
-            ProbeAsync(DiskStall, pauseMs: 50, () =>
+            ProbeAsync(DiskStall, pauseMs: 20, () =>
             {
                 RandomAccess.Write(file, "probe"u8, 0);
                 RandomAccess.FlushToDisk(file);

@@ -95,7 +95,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
 
     private static string GetCounter(int client) => $"{Prefix}counter/{client}";
 
-    private Task Start(string name, int clients, double percent, Func<int, TimeSpan, Random, Task> run) =>
+    private Task<bool[]> Start(string name, int clients, double percent, Func<int, TimeSpan, Random, Task> run) =>
         Task.WhenAll(
             Enumerable
                 .Range(0, clients)
