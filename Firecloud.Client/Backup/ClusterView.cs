@@ -43,6 +43,16 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     public static string[] GetNodes(FirecloudClient client, Cell cell) =>
         [.. client.Nodes.GetContacts(cell.Id).Union(Membership.From(cell.Members).Nodes)];
 
+    /// <summary>Fails a scan if the client has followed a recreated cluster, which lacks the remaining keys.</summary>
+    public async Task ThrowIfRecreatedAsync(FirecloudClient client, string operation, CancellationToken cancellationToken)
+    {
+        var current = await FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        if (ClusterId != 0 && ClusterId != current.ClusterId)
+            throw new FirecloudRefusedException(
+                $"The {operation} may be incomplete, because the cluster ID has changed. Run it again."
+            );
+    }
+
     /// <summary>Creates the header of a backup of this cluster.</summary>
     public BackupHeader CreateHeader(DateTimeOffset startedAt)
     {

@@ -52,13 +52,8 @@ public static class FirecloudLines
         var records = scan.ReadAsync(withValues: true, cancellationToken);
         var step = new ProgressStep("export", progress) { GetFraction = () => scan.Fraction };
         var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
-        // The client follows a recreated cluster, in which the remaining keys would be missing.
-        var after = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        return before.ClusterId == 0 || before.ClusterId == after.ClusterId
-            ? count
-            : throw new FirecloudRefusedException(
-                "The export may be incomplete, because the cluster ID has changed. Run it again."
-            );
+        await before.ThrowIfRecreatedAsync(client, "export", cancellationToken).ConfigureAwait(false);
+        return count;
     }
 
     /// <summary>
@@ -181,53 +176,12 @@ public static class FirecloudLines
     )
     {
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var epoch = new RestoreEpoch(client, savedAt: null);
-        var savedEpoch = 0u; // The highest epoch in the lines that have been read.
-        var check = new ProgressStep("check", progress)
-        {
-            GetFraction = () => (double)input.Position / Math.Max(1, input.Length),
-        };
+        var target = new ClusterKeys(client, cluster, cancellationToken) { IgnoresVersions = ignoreVersions };
+        using var transfer = new Transfer(new LinesSource(input, cluster.Limits, cancellationToken), target, cancellationToken);
         if (input.CanSeek)
-        {
-            var start = input.Position;
-            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
-            {
-                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
-                check.Add(record.KeyCount, record.Size);
-            }
-            check.Complete();
-            input.Position = start;
-        }
-        var (lineCount, bytes) = (0L, 0L);
-        try
-        {
-            var step = new ProgressStep("import", progress)
-            {
-                GetFraction = () => check.Bytes == 0 ? 0 : (double)bytes / check.Bytes,
-            };
-            await new RecordLoader(client, step, cancellationToken).WriteAsync(ReadAndRaiseEpochAsync()).ConfigureAwait(false);
-            return lineCount;
-        }
-        catch (FirecloudException e) when (lineCount > 0 && !e.IsOutcomeUnknown)
-        {
-            throw new FirecloudOutcomeUnknownException(e.Message);
-        }
-        catch (IOException e)
-        {
-            throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
-        }
-
-        async IAsyncEnumerable<BackupRecord> ReadAndRaiseEpochAsync()
-        {
-            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
-            {
-                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
-                if (savedEpoch > 0 && !ignoreVersions)
-                    await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
-                (lineCount, bytes) = (lineCount + 1, bytes + record.Size);
-                yield return record;
-            }
-        }
+            await transfer.CheckAsync(progress).ConfigureAwait(false);
+        await transfer.WriteAsync("import", deletesExtraKeys: false, progress).ConfigureAwait(false);
+        return transfer.WrittenRecords;
     }
 
     internal static void Write(Stream line, BackupRecord record)
@@ -354,34 +308,7 @@ public static class FirecloudLines
         }
     }
 
-    private static async IAsyncEnumerable<BackupRecord> ReadRecordsAsync(
-        Stream input,
-        ClusterView cluster,
-        [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken
-    )
-    {
-        // JSON escaping expands one byte to at most six characters, which bounds the length of a valid line.
-        var lines = new LineReader(
-            input,
-            6 * (cluster.Limits.MaxKeyBytes + Math.Max(cluster.Limits.MaxValueBytes, Chunks.MaxBytes)) + 4096
-        );
-        var chunks = new ChunkValidator();
-        while (await lines.ReadLineAsync(cancellationToken).ConfigureAwait(false) is { } line)
-        {
-            // Skip the UTF-8 byte order mark that some Windows editors write at the start of a file.
-            var text = lines.LineNumber == 1 && line.Span.StartsWith("\uFEFF"u8) ? line["\uFEFF"u8.Length..] : line;
-            if (IsBlank(text.Span))
-                continue;
-            var record = Read(text, lines.LineNumber);
-            if ((cluster.Limits.Validate(record.Key, Chunks.GetLimitedBytes(record)) ?? chunks.Validate(record)) is { } error)
-                throw new ImportLineException(lines.LineNumber, error);
-            yield return record;
-        }
-        if (chunks.EndError is { } incomplete)
-            throw new ImportLineException(lines.LineNumber, $"{incomplete} The input may be truncated.");
-    }
-
-    private static byte[] SortFields(byte[] fields) =>
+    internal static byte[] SortFields(byte[] fields) =>
         HashValue.IsWellFormed(fields)
             ? fields
             : HashValue.Encode(CollectionValue.Decode(fields, ValueKind.Hash).Select(f => (f.Name.ToArray(), f.Value.ToArray())));
@@ -483,8 +410,6 @@ public static class FirecloudLines
                 lineNumber,
                 "\"version\" is not a version string. Use a value from an export, for example \"1.4.0.9f3c.17\", or remove the field."
             );
-
-    private static bool IsBlank(ReadOnlySpan<byte> line) => line.Trim(" \t\r"u8).IsEmpty;
 
     private static void WriteBytes(Utf8JsonWriter json, string name, byte[] bytes)
     {

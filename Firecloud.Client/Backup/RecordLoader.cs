@@ -42,6 +42,15 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         }
     }
 
+    /// <summary>Deletes keys, and completes the step.</summary>
+    /// <exception cref="FirecloudException">A key could not be deleted.</exception>
+    public async Task DeleteAsync(IEnumerable<byte[]> keys)
+    {
+        var delete = Operation.Delete() with { IsBulk = true };
+        await WriteAllAsync(keys.Select(key => (new Key(key), delete)).ToAsyncEnumerable(), step).ConfigureAwait(false);
+        step.Complete();
+    }
+
     private static string Quote(ReadOnlySpan<byte> key) =>
         Utf8.IsValid(key) ? $"\"{Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
 
@@ -84,7 +93,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     {
         var writer = new BulkWriter(SendAsync, IsRetried, counter)
         {
-            GetValueBytes = put => put is RootPut root ? root.ElementBytes : put.Value!.Length,
+            GetValueBytes = put => put is RootPut root ? root.ElementBytes : put.Value?.Length ?? 0,
         };
         await writer.RunAsync(puts).ConfigureAwait(false);
         if (writer.Failures is not [var (key, failure), ..])

@@ -69,7 +69,7 @@ internal sealed class Spool : IDisposable
 
     private static FirecloudRefusedException CreateError(Exception cause) =>
         new(
-            $"A large collection cannot be buffered in {Path.GetTempPath()}: {cause.Message} "
+            $"The data cannot be buffered in {Path.GetTempPath()}: {cause.Message} "
                 + "Set TMPDIR to a writable directory with enough space.",
             cause
         );

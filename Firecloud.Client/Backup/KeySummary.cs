@@ -1,0 +1,83 @@
+using System.Buffers;
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>A description of a key's state that has a fixed size and does not depend on how the value is stored.</summary>
+/// <param name="Digest">The hash of the value.</param>
+/// <param name="ExpiresAt">The <see cref="BackupRecord.ExpiresAt"/> of the key.</param>
+/// <param name="LeaseMs">The <see cref="BackupRecord.LeaseMs"/> of the key.</param>
+/// <param name="Type">The type that users see.</param>
+internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long LeaseMs, ValueKind Type)
+{
+    // Before version 7, Redis returns only the remaining time, so two reads of one expiration differ slightly.
+    private const int ExpiryToleranceMs = 1000;
+
+    /// <summary>Gets the number of keys that were read before this one.</summary>
+    public int Position { get; init; }
+
+    public bool IsUnsupported { get; init; }
+
+    public static KeySummary Decode(TreeEntry entry) => MemoryMarshal.Read<KeySummary>(entry.Value);
+
+    public byte[] Encode() => MemoryMarshal.AsBytes<KeySummary>([this]).ToArray();
+
+    // An import restarts a lease.
+    public bool IsLive(long nowMs) => ExpiresAt == 0 || ExpiresAt > nowMs || LeaseMs > 0;
+
+    /// <summary>Describes how the key differs in the target, or returns null if it is equal.</summary>
+    public string? Compare(KeySummary target) =>
+        Digest != target.Digest || Type != target.Type ? "The values differ."
+        : !HasSameExpiry(target) ? "The expirations differ."
+        : null;
+
+    // Redis has no leases, so a lease also equals the fixed time at which it ends.
+    private bool HasSameExpiry(KeySummary other) =>
+        LeaseMs > 0 && other.LeaseMs > 0 ? LeaseMs == other.LeaseMs
+        : ExpiresAt == 0 || other.ExpiresAt == 0 ? (ExpiresAt, LeaseMs) == (other.ExpiresAt, other.LeaseMs)
+        : Math.Abs(ExpiresAt - other.ExpiresAt) <= ExpiryToleranceMs;
+
+    /// <summary>Summarizes consecutive keys. The digest of a collection is the hash of its flat encoding.</summary>
+    internal sealed class Builder : IDisposable
+    {
+        private readonly XxHash128 _hash = new();
+        private readonly ArrayBufferWriter<byte> _field = new();
+        private EntrySorter? _elements;
+        private KeySummary _summary;
+
+        /// <summary>Adds a record, and returns the summary if it is the last record of its key.</summary>
+        public KeySummary? Add(BackupRecord record)
+        {
+            if (record.Offset == 0)
+            {
+                _hash.Reset();
+                _summary = new(0, record.ExpiresAt, record.LeaseMs, ValueKinds.ToType(record.ValueKind));
+            }
+            if (record.IsChunk && record.ValueKind != ValueKind.List)
+            {
+                _elements ??= new EntrySorter();
+                foreach (var element in CollectionValue.Decode(record.Value, ValueKind.Hash))
+                    _elements.Add(new TreeEntry(element.Name, element.Value));
+            }
+            else
+            {
+                _hash.Append(record.Value);
+            }
+            if (record.EndOffset < record.Count)
+                return null;
+            foreach (var element in _elements?.Read() ?? [])
+            {
+                _field.ResetWrittenCount();
+                HashValue.WriteField(_field, element.Key, element.Value);
+                _hash.Append(_field.WrittenSpan);
+            }
+            _elements?.Dispose();
+            _elements = null;
+            return _summary with { Digest = _hash.GetCurrentHashAsUInt128() };
+        }
+
+        public void Dispose() => _elements?.Dispose();
+    }
+}

@@ -1,0 +1,230 @@
+using System.Collections;
+using System.Runtime.InteropServices;
+using System.Text;
+using Firecloud.Client.Bulk;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Copies the keys of a source to a target. See "Transfers" in docs/internals/backups.md.</summary>
+/// <param name="source">The source.</param>
+/// <param name="target">The target.</param>
+/// <param name="stop">A token that cancels the transfer.</param>
+internal sealed class Transfer(ITransferSource source, ITransferTarget target, CancellationToken stop) : IDisposable
+{
+    private readonly Spool _records = new();
+    private readonly Spool _findings = new();
+    private readonly Spool _extraKeys = new();
+    private readonly long[] _counts = new long[Enum.GetValues<KeyStatus>().Length];
+
+    // The positions of the keys to write, or null without a comparison.
+    private BitArray? _selected;
+    private uint _highestEpoch;
+    private long _totalBytes;
+
+    /// <summary>Gets the number of records that have been passed to the target.</summary>
+    public long WrittenRecords { get; private set; }
+
+    /// <summary>Returns the number of keys for which the comparison had the given result.</summary>
+    public long Count(KeyStatus status) => _counts[(int)status];
+
+    /// <summary>Reads the source without a comparison, so that an invalid one fails before anything is written.</summary>
+    public Task CheckAsync(IProgress<BulkProgress>? progress) =>
+        ReadAsync(source, "check", progress, each => Measure(each.Record));
+
+    /// <summary>Buffers the source, compares it with the target, and selects the missing and the different keys.</summary>
+    public async Task CompareAsync(SizeLimits limits, TimeProvider time, IProgress<BulkProgress>? progress)
+    {
+        using EntrySorter sourceKeys = new(),
+            targetKeys = new(),
+            unsupported = new();
+        using var builder = new KeySummary.Builder();
+        var (position, error) = (0, default(string));
+        await ReadAsync(source, "check", progress, AddSource).ConfigureAwait(false);
+        _selected = new BitArray(position);
+        await ReadAsync(target, "compare", progress, AddTarget).ConfigureAwait(false);
+        foreach (var entry in unsupported.Read())
+            Report(KeyStatus.Unsupported, entry.Key, Encoding.UTF8.GetString(entry.Value));
+        Merge(sourceKeys, targetKeys, time.GetUtcNow().ToUnixTimeMilliseconds());
+
+        KeySummary? Summarize(SourceRecord each)
+        {
+            error = (each.Record.Offset == 0 ? null : error)
+                ?? each.Error
+                ?? limits.Validate(each.Record.Key, Chunks.GetLimitedBytes(each.Record));
+            return builder.Add(each.Record);
+        }
+
+        void AddSource(SourceRecord each)
+        {
+            Measure(each.Record);
+            Buffer(each.Record, position);
+            if (Summarize(each) is not { } summary)
+                return;
+            if (error is null)
+                sourceKeys.Add(new TreeEntry(each.Record.Key, (summary with { Position = position }).Encode()));
+            else
+                unsupported.Add(new TreeEntry(each.Record.Key, Encoding.UTF8.GetBytes(error)));
+            position++;
+        }
+
+        void AddTarget(SourceRecord each)
+        {
+            if (Summarize(each) is { } summary)
+                targetKeys.Add(new TreeEntry(each.Record.Key, (summary with { IsUnsupported = error is not null }).Encode()));
+        }
+    }
+
+    /// <summary>Returns the keys that are not equal. Call this method only once.</summary>
+    public IEnumerable<(KeyStatus Status, byte[] Key, string Reason)> ReadFindings() =>
+        _findings.Read().Chunk(3).Select(parts => ((KeyStatus)parts[0][0], parts[1], Encoding.UTF8.GetString(parts[2])));
+
+    /// <summary>Writes the keys that the comparison has selected, or all keys of the source if there was none.</summary>
+    /// <exception cref="FirecloudException">A key could not be read or written.</exception>
+    public async Task WriteAsync(string stepName, bool deletesExtraKeys, IProgress<BulkProgress>? progress)
+    {
+        var (bytes, isDeleting) = (0L, false);
+        var step = new ProgressStep(stepName, progress)
+        {
+            Total = Count(KeyStatus.Missing) + Count(KeyStatus.Different),
+            GetFraction = () => _totalBytes == 0 ? 0 : (double)bytes / _totalBytes,
+        };
+        try
+        {
+            await target.RaiseEpochAsync(_highestEpoch).ConfigureAwait(false);
+            await target.WriteAsync(ReadAndRaiseEpochAsync(), step).ConfigureAwait(false);
+            if (!deletesExtraKeys)
+                return;
+            isDeleting = true;
+            step = new ProgressStep("delete", progress) { Total = Count(KeyStatus.Extra) };
+            await target.DeleteAsync(_extraKeys.Read(), step).ConfigureAwait(false);
+        }
+        catch (FirecloudException e) when ((WrittenRecords > 0 || isDeleting) && !e.IsOutcomeUnknown)
+        {
+            throw new FirecloudOutcomeUnknownException(e.Message);
+        }
+        catch (IOException e)
+        {
+            throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
+        }
+
+        async IAsyncEnumerable<BackupRecord> ReadAndRaiseEpochAsync()
+        {
+            var records = _selected is null ? source.ReadAsync().Select(each => each.Record) : ReadSelected().ToAsyncEnumerable();
+            await foreach (var record in records.ConfigureAwait(false))
+            {
+                if (record.Version.Ballot.Epoch > _highestEpoch)
+                    await target.RaiseEpochAsync(_highestEpoch = record.Version.Ballot.Epoch).ConfigureAwait(false);
+                (WrittenRecords, bytes) = (WrittenRecords + 1, bytes + record.Size);
+                yield return record;
+            }
+        }
+    }
+
+    public void Dispose()
+    {
+        _records.Dispose();
+        _findings.Dispose();
+        _extraKeys.Dispose();
+    }
+
+    private async Task ReadAsync(
+        ITransferSource side,
+        string stepName,
+        IProgress<BulkProgress>? progress,
+        Action<SourceRecord> add
+    )
+    {
+        var step = new ProgressStep(stepName, progress) { GetFraction = () => side.Fraction };
+        await foreach (var each in side.ReadAsync().ConfigureAwait(false))
+        {
+            stop.ThrowIfCancellationRequested();
+            add(each);
+            step.Add(each.Record.KeyCount, each.Record.Size);
+        }
+        step.Complete();
+    }
+
+    private void Measure(BackupRecord record) =>
+        (_highestEpoch, _totalBytes) = (Math.Max(_highestEpoch, record.Version.Ballot.Epoch), _totalBytes + record.Size);
+
+    private void Merge(EntrySorter sourceKeys, EntrySorter targetKeys, long nowMs)
+    {
+        using IEnumerator<TreeEntry> left = sourceKeys.Read().GetEnumerator(),
+            right = targetKeys.Read().GetEnumerator();
+        for (var (hasLeft, hasRight) = (left.MoveNext(), right.MoveNext()); hasLeft || hasRight; )
+        {
+            stop.ThrowIfCancellationRequested();
+            var order =
+                !hasRight ? -1
+                : !hasLeft ? 1
+                : left.Current.Key.AsSpan().SequenceCompareTo(right.Current.Key);
+            Classify(
+                (order <= 0 ? left : right).Current.Key,
+                order <= 0 ? KeySummary.Decode(left.Current) : null,
+                order >= 0 ? KeySummary.Decode(right.Current) : null,
+                nowMs
+            );
+            hasLeft = order <= 0 ? left.MoveNext() : hasLeft;
+            hasRight = order >= 0 ? right.MoveNext() : hasRight;
+        }
+    }
+
+    // The two sides were read at different times, so a key that has expired since then counts as absent.
+    private void Classify(ReadOnlySpan<byte> key, KeySummary? inSource, KeySummary? inTarget, long nowMs)
+    {
+        var isInTarget = inTarget?.IsLive(nowMs) == true;
+        var difference = inSource is { } a && inTarget is { } b ? a.Compare(b) : "";
+        if (difference is null)
+        {
+            _counts[(int)KeyStatus.Equal]++;
+        }
+        else if (inSource is { } summary && summary.IsLive(nowMs))
+        {
+            _selected![summary.Position] = true;
+            Report(isInTarget ? KeyStatus.Different : KeyStatus.Missing, key, isInTarget ? difference : "");
+        }
+        // A key that an import has skipped exists only in Redis, so an export must not delete it.
+        else if (isInTarget && inTarget is { IsUnsupported: false })
+        {
+            _extraKeys.Write(key);
+            Report(KeyStatus.Extra, key, "");
+        }
+    }
+
+    private void Report(KeyStatus status, ReadOnlySpan<byte> key, string reason)
+    {
+        _counts[(int)status]++;
+        _findings.Write([(byte)status]);
+        _findings.Write(key);
+        _findings.Write(Encoding.UTF8.GetBytes(reason));
+    }
+
+    private void Buffer(BackupRecord record, int position)
+    {
+        var header = new Header(record.ExpiresAt, record.LeaseMs, record.Offset, record.Count, position, record.ValueKind);
+        _records.Write(MemoryMarshal.AsBytes<Header>([header]));
+        _records.Write(record.Key);
+        _records.Write(record.Value);
+    }
+
+    private IEnumerable<BackupRecord> ReadSelected()
+    {
+        foreach (var parts in _records.Read().Chunk(3))
+        {
+            stop.ThrowIfCancellationRequested();
+            var header = MemoryMarshal.Read<Header>(parts[0]);
+            if (!_selected![header.Position])
+                continue;
+            yield return new BackupRecord(parts[1], parts[2], RecordVersion.None, header.ExpiresAt)
+            {
+                LeaseMs = header.LeaseMs,
+                Offset = header.Offset,
+                Count = header.Count,
+                ValueKind = header.Kind,
+            };
+        }
+    }
+
+    private readonly record struct Header(long ExpiresAt, long LeaseMs, long Offset, long Count, int Position, ValueKind Kind);
+}

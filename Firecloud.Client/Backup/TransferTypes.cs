@@ -1,0 +1,51 @@
+using Firecloud.Client.Bulk;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>A file or a store from which a <see cref="Transfer"/> reads.</summary>
+internal interface ITransferSource
+{
+    /// <summary>Gets the fraction of the keys that have been read, or 0 if it is unknown.</summary>
+    double Fraction { get; }
+
+    /// <summary>Returns all keys in any order, or throws. If a key occurs more than once, its last value counts.</summary>
+    IAsyncEnumerable<SourceRecord> ReadAsync();
+}
+
+/// <summary>A store to which a <see cref="Transfer"/> writes.</summary>
+internal interface ITransferTarget : ITransferSource
+{
+    /// <summary>Makes all later versions higher than those of an epoch of the source.</summary>
+    Task RaiseEpochAsync(uint sourceEpoch);
+
+    Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step);
+
+    Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step);
+}
+
+/// <summary>A record of an <see cref="ITransferSource"/>.</summary>
+/// <param name="Record">The record, with the key that it has in Firecloud.</param>
+/// <param name="Error">The reason why Firecloud does not support the key, or null.</param>
+internal readonly record struct SourceRecord(BackupRecord Record, string? Error = null)
+{
+    /// <summary>Creates the record of a key whose value was not read. Its empty hash differs from every stored value.</summary>
+    public static SourceRecord Unsupported(byte[] key, string error) =>
+        new(new BackupRecord(key, [], RecordVersion.None, 0) { ValueKind = ValueKind.Hash }, error);
+}
+
+/// <summary>The result of comparing one key.</summary>
+internal enum KeyStatus : byte
+{
+    Equal,
+
+    /// <summary>Only the source has the key.</summary>
+    Missing,
+    Different,
+
+    /// <summary>Only the target has the key.</summary>
+    Extra,
+
+    /// <summary>The key of the source cannot be copied.</summary>
+    Unsupported,
+}
