@@ -190,6 +190,24 @@ internal static class Printer
         static void WriteLine(string line) => StandardOutput.Write(Encoding.UTF8.GetBytes(line + '\n'));
     }
 
+    /// <summary>Prints the result of comparing one key as escaped fields or as JSON. An empty reason is omitted.</summary>
+    public static void PrintFinding(bool json, string finding, byte[] key, string reason)
+    {
+        var (name, value) = CreateJsonField("key", new ReadOnlyMemory<byte>(key));
+        var row = new JsonObject { ["finding"] = finding, [name] = value };
+        if (reason.Length > 0)
+            row["reason"] = reason;
+        var line = json ? row.ToJsonString(RelaxedJsonOptions) : $"{finding}\t{Escaping.Field(key)}\t{Escaping.Line(reason)}";
+        try
+        {
+            StandardOutput.Write(Encoding.UTF8.GetBytes(line.TrimEnd('\t') + '\n'));
+        }
+        catch (IOException e)
+        {
+            throw new OutputFailedException(e.Message, e);
+        }
+    }
+
     public static int PrintFailure(string status, string message, bool json, int code)
     {
         try

@@ -1,5 +1,7 @@
 - name: Deployment
   href: deployment.md
+- name: Migrating from Redis or etcd
+  href: migration.md
 - name: Scaling out
   href: scale-out.md
 - name: Runbook

@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Host.Migration;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Collections;
@@ -221,42 +222,41 @@ internal static class BackupCommands
 
     private static Command CreateExportCommand(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
-        var command = CreateCommand("export", "Export keys in the JSON Lines format.", nodes, json, file);
+        var file = new Argument<string>("FILE|URL")
+        {
+            Description = "The file to create, - for standard output, or a redis:// or rediss:// URL.",
+        };
+        var command = CreateCommand("export", "Export keys in the JSON Lines format, or to a Redis server.", nodes, json, file);
         var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix." };
         var salvage = new Option<string?>("--salvage")
         {
             Description = "Export only the intact elements of the corrupt collection that has this key.",
         };
-        command.Options.Add(prefix);
-        command.Options.Add(salvage);
-        command.Validators.Add(result =>
-        {
-            if (result.GetResult(prefix) is not null && result.GetResult(salvage) is not null)
-                result.AddError("Specify either --prefix or --salvage.");
-        });
+        TransferCommand.AddOptions(command, file, [prefix], [.. TransferCommand.ComparisonOptions, .. RedisOptions.All]);
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
-                {
-                    var name = parseResult.GetValue(file)!;
-                    var keys = await ExportAsync(name, output => parseResult.GetValue(salvage) is { } key
-                            ? SalvageAsync(client, key, output, cancellationToken)
-                        : parseResult.GetValue(prefix) is { } start
-                            ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, cancellationToken)
-                        : FirecloudLines.ExportAsync(client, output, progress, cancellationToken));
-                    // Print no summary when exporting to standard output, because the summary would be mixed with the exported
-                    // data.
-                    return () =>
-                        name == BackupStreams.Name
-                            ? ExitCodes.Success
-                            : Printer.PrintResult(
-                                parseResult.GetValue(json),
-                                ExitCodes.Success,
-                                $"Exported {Printer.FormatCount(keys, "key")} to {name}",
-                                ("keys", keys)
-                            );
-                })
+                parseResult.GetValue(file) is { } url && RedisOptions.IsUrl(url)
+                    ? TransferAsync(parseResult, nodes, json, new(parseResult, url, cancellationToken) { IsExport = true })
+                    : RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
+                    {
+                        var name = parseResult.GetValue(file)!;
+                        var keys = await ExportAsync(name, output => parseResult.GetValue(salvage) is { } key
+                                ? SalvageAsync(client, key, output, cancellationToken)
+                            : parseResult.GetValue(prefix) is { } start
+                                ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, cancellationToken)
+                            : FirecloudLines.ExportAsync(client, output, progress, cancellationToken));
+                        // Print no summary when exporting to standard output, because the summary would be mixed with the exported
+                        // data.
+                        return () =>
+                            name == BackupStreams.Name
+                                ? ExitCodes.Success
+                                : Printer.PrintResult(
+                                    parseResult.GetValue(json),
+                                    ExitCodes.Success,
+                                    $"Exported {Printer.FormatCount(keys, "key")} to {name}",
+                                    ("keys", keys)
+                                );
+                    })
         );
         return command;
     }
@@ -295,51 +295,46 @@ internal static class BackupCommands
 
     private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE")
+        var source = new Argument<string>("FILE|URL")
         {
-            Description = "A JSON Lines file created by the export command, or - for standard input.",
+            Description = "A file, - for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]. Use rediss:// for TLS.",
         };
         var command = CreateCommand(
             "import",
-            "Import keys in the JSON Lines format. A file is validated before any key is written; standard input is not.",
+            "Import keys from JSON Lines, a Redis server or the output of etcdctl.",
             nodes,
             json,
-            file
+            source
         );
         var ignoreVersions = AddIgnoreVersions(command);
+        var common = TransferCommand.ComparisonOptions;
+        TransferCommand.AddOptions(
+            command,
+            source,
+            [.. TransferCommand.FileOptions, .. common],
+            [.. common, .. RedisOptions.All]
+        );
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
-                {
-                    var name = parseResult.GetValue(file)!;
-                    await using var input = name == BackupStreams.Name ? Console.OpenStandardInput() : OpenForReading(name);
-                    try
+                TransferAsync(
+                    parseResult,
+                    nodes,
+                    json,
+                    new(parseResult, parseResult.GetValue(source)!, cancellationToken)
                     {
-                        // A read from standard input ignores the cancellation token, so WaitAsync is used to stop waiting on
-                        // cancellation.
-                        var keys = await FirecloudLines
-                            .ImportAsync(client, input, parseResult.GetValue(ignoreVersions), progress, cancellationToken)
-                            .WaitAsync(cancellationToken);
-                        return () =>
-                            Printer.PrintResult(
-                                parseResult.GetValue(json),
-                                ExitCodes.Success,
-                                $"Imported {Printer.FormatCount(keys, "line")}",
-                                ("lines", keys)
-                            );
+                        IgnoresVersions = parseResult.GetValue(ignoreVersions),
                     }
-                    catch (ImportLineException e)
-                    {
-                        var (status, consequence, code) = input.CanSeek
-                            ? ("refused", "No keys were written.", ExitCodes.BadInput)
-                            : ("unknown", "All preceding keys were imported.", ExitCodes.Unknown);
-                        return () =>
-                            Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
-                    }
-                })
+                )
         );
         return command;
     }
+
+    private static Task<int> TransferAsync(
+        ParseResult parseResult,
+        Option<string[]> nodes,
+        Option<bool> json,
+        TransferCommand transfer
+    ) => ConnectAndRunAsync(parseResult, nodes, json, () => transfer.HasStartedWriting, transfer.RunAsync);
 
     private static Option<bool> AddIgnoreVersions(Command command)
     {
@@ -368,12 +363,27 @@ internal static class BackupCommands
         return command;
     }
 
-    private static async Task<int> RunAsync(
+    private static Task<int> RunAsync(
         ParseResult parseResult,
         Option<string[]> nodes,
         Option<bool> json,
         bool modifiesCluster,
         Func<FirecloudClient, IProgress<BulkProgress>?, Task<Func<int>>> run
+    ) =>
+        ConnectAndRunAsync(
+            parseResult,
+            nodes,
+            json,
+            () => modifiesCluster,
+            client => ProgressBar.RunAsync(parseResult.GetValue(json), progress => run(client, progress))
+        );
+
+    private static async Task<int> ConnectAndRunAsync(
+        ParseResult parseResult,
+        Option<string[]> nodes,
+        Option<bool> json,
+        Func<bool> mayHaveWritten,
+        Func<FirecloudClient, Task<Func<int>>> run
     )
     {
         int PrintFailure(string status, string message, int code) =>
@@ -388,9 +398,9 @@ internal static class BackupCommands
                 CommandCancellation.Token
             );
             isConnected = true;
-            print = await ProgressBar.RunAsync(parseResult.GetValue(json), progress => run(client, progress));
+            print = await run(client);
         }
-        catch (Exception e) when (e is BackupFileException || (e is ArgumentException && !modifiesCluster))
+        catch (Exception e) when (e is BackupFileException or BadInputException || (e is ArgumentException && !mayHaveWritten()))
         {
             return PrintFailure("refused", e.Message, ExitCodes.BadInput);
         }
@@ -406,23 +416,11 @@ internal static class BackupCommands
         }
         catch (OperationCanceledException)
         {
-            return modifiesCluster && isConnected
+            return mayHaveWritten() && isConnected
                 ? PrintFailure("unknown", $"The command was canceled. {PartlyWritten}", ExitCodes.Unknown)
                 : PrintFailure("refused", "The command was canceled.", ExitCodes.Refused);
         }
         return print();
-    }
-
-    private static FileStream OpenForReading(string file)
-    {
-        try
-        {
-            return new FileStream(file, FileMode.Open, FileAccess.Read);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new BackupFileException($"Cannot open {file}: {e.Message}", e);
-        }
     }
 
     // Unlike the missing shards of a partial backup, a corrupt key is an omission that the operator has not requested.

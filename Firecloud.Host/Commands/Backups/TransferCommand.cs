@@ -1,0 +1,198 @@
+using System.CommandLine;
+using System.Text;
+using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Migration;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>Runs the <see cref="Transfer"/> of an import, or of an export to Redis, and prints its report.</summary>
+/// <param name="parsed">The command line.</param>
+/// <param name="name">The file or URL.</param>
+/// <param name="stop">A token that cancels the command.</param>
+internal sealed class TransferCommand(ParseResult parsed, string name, CancellationToken stop)
+{
+    private static readonly Option<bool> Etcd = new("--etcd") { Description = "Read the output of etcdctl get -w json." };
+    private static readonly Option<string?> Prefix = new("--prefix")
+    {
+        Description = "Prepend this prefix to the keys of a file.",
+    };
+    private static readonly Option<bool> DryRun = new("--dry-run")
+    {
+        Description = "List the unsupported, different and extra keys, and write nothing.",
+    };
+    private static readonly Option<bool> Verify = new("--verify")
+    {
+        Description = "List all differences, and write nothing. The exit code is 1 if there are any.",
+    };
+    private static readonly Option<bool> Skip = new("--skip-unsupported")
+    {
+        Description = "Accept that the unsupported keys are not copied.",
+    };
+    private static readonly Option<bool> Overwrite = new("--overwrite")
+    {
+        Description = "Replace the keys that are different in the target. JSON Lines always replace them.",
+    };
+    private static readonly Option<bool> Delete = new("--delete-extra")
+    {
+        Description = "Delete the keys that only the target has, within the prefixes or databases.",
+    };
+
+    private readonly bool _json = parsed.GetValue(ClientCommands.JsonOption);
+
+    public static Option[] FileOptions => [Etcd, Prefix];
+
+    public static Option[] ComparisonOptions => [DryRun, Verify, Skip, Overwrite, Delete];
+
+    public bool IsExport { get; init; }
+
+    public bool IgnoresVersions { get; init; }
+
+    public bool HasStartedWriting { get; private set; }
+
+    private bool IsLines => !RedisOptions.IsUrl(name) && !parsed.GetValue(Etcd);
+
+    // A comparison reads the whole target, which would be out of proportion for loading a few lines.
+    private bool Compares => !IsLines || new[] { DryRun, Verify, Skip, Delete }.Any(option => parsed.GetValue(option));
+
+    /// <summary>Adds options to a command, and rejects those that do not apply to its argument.</summary>
+    public static void AddOptions(Command command, Argument<string> location, Option[] forFile, Option[] forRedis)
+    {
+        foreach (var option in forFile.Union(forRedis))
+            command.Options.Add(option);
+        command.Validators.Add(result =>
+        {
+            var isRedis = result.GetResult(location)?.Tokens is [var token] && RedisOptions.IsUrl(token.Value);
+            foreach (var option in isRedis ? forFile.Except(forRedis) : forRedis.Except(forFile))
+            {
+                if (result.GetResult(option) is { Implicit: false })
+                    result.AddError($"{option.Name} applies only to {(isRedis ? "a file" : "Redis")}. Omit it.");
+            }
+        });
+    }
+
+    public async Task<Func<int>> RunAsync(FirecloudClient client)
+    {
+        var cluster = await ClusterView.FetchAsync(client, stop);
+        if (RedisOptions.IsUrl(name))
+        {
+            var (connection, databases) = RedisOptions.Parse(parsed, name);
+            using var session = new RedisSession(connection);
+            await session.ConnectAsync().WaitAsync(stop);
+            var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = IsExport };
+            var keys = SelectKeys(redis.Prefixes);
+            return await (IsExport ? TransferAsync(keys, redis) : TransferAsync(redis, keys));
+        }
+        await using var input = OpenInput();
+        var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(Prefix) ?? "");
+        ITransferSource file = IsLines
+            ? new LinesSource(input, cluster.Limits, stop) { Prefix = prefix, IsCompared = Compares }
+            : new EtcdSource(input, prefix, stop);
+        try
+        {
+            return await TransferAsync(file, SelectKeys([prefix]), input.CanSeek);
+        }
+        catch (ImportLineException e)
+        {
+            var (status, consequence, code) = HasStartedWriting
+                ? ("unknown", "All preceding keys were imported.", ExitCodes.Unknown)
+                : ("refused", "No keys were written.", ExitCodes.BadInput);
+            var hint = e.Line == 1 ? " For the output of etcdctl, add --etcd." : "";
+            return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}{hint}", _json, code);
+        }
+
+        ClusterKeys SelectKeys(byte[][] prefixes) =>
+            new(client, cluster, stop) { Prefixes = prefixes, IgnoresVersions = IgnoresVersions };
+
+        async Task<Func<int>> TransferAsync(ITransferSource source, ITransferTarget target, bool canReadTwice = false)
+        {
+            using var transfer = new Transfer(source, target, stop);
+            if (Compares)
+                await ShowProgressAsync(progress => transfer.CompareAsync(cluster.Limits, client.Time, progress));
+            else if (canReadTwice)
+                await ShowProgressAsync(transfer.CheckAsync);
+            return await ReportAndWriteAsync(transfer);
+        }
+    }
+
+    private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
+
+    private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer)
+    {
+        var (verifies, deletes) = (parsed.GetValue(Verify), parsed.GetValue(Delete));
+        var (isDryRun, overwrites) = (parsed.GetValue(DryRun), IsLines || parsed.GetValue(Overwrite));
+        foreach (var (status, key, reason) in transfer.ReadFindings())
+        {
+            var needsConsent = status == KeyStatus.Unsupported || (status == KeyStatus.Different && !overwrites);
+            if (verifies || needsConsent || (isDryRun && status != KeyStatus.Missing))
+                Printer.PrintFinding(_json, GetName(status), key, reason);
+        }
+        var (different, extra) = (transfer.Count(KeyStatus.Different), transfer.Count(KeyStatus.Extra));
+        var toWrite = different + transfer.Count(KeyStatus.Missing);
+        var unaccepted = parsed.GetValue(Skip) ? 0 : transfer.Count(KeyStatus.Unsupported);
+        if (verifies)
+        {
+            var total = toWrite + extra + unaccepted;
+            var code = total == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
+            return () => PrintSummary(transfer, code, $"Found {Printer.FormatCount(total, "difference")}");
+        }
+
+        List<string> refusals = [];
+        if (unaccepted > 0)
+            refusals.Add($"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.");
+        if (different > 0 && !overwrites)
+            refusals.Add($"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.");
+        if (deletes && extra > 0 && toWrite + transfer.Count(KeyStatus.Equal) == 0)
+            refusals.Add("The source has no keys to copy, so --delete-extra would delete all keys. Check the source.");
+        if (refusals.Count > 0)
+            throw new FirecloudRefusedException($"No keys were written. {string.Join(' ', refusals)}");
+
+        var (written, deleted) = (Printer.FormatCount(toWrite, "key"), deletes ? extra : 0);
+        if (isDryRun)
+            return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}");
+        HasStartedWriting = true;
+        await ShowProgressAsync(progress => transfer.WriteAsync(IsExport ? "export" : "import", deletes, progress));
+        var lines = transfer.WrittenRecords;
+        return () =>
+            Compares
+                ? PrintSummary(transfer, ExitCodes.Success, $"Wrote {written} and deleted {deleted}")
+                : Printer.PrintResult(
+                    _json,
+                    ExitCodes.Success,
+                    $"Imported {Printer.FormatCount(lines, "line")}",
+                    ("lines", lines)
+                );
+    }
+
+    private int PrintSummary(Transfer transfer, int code, string text)
+    {
+        var counts = Array.ConvertAll(Enum.GetValues<KeyStatus>(), each =>
+            (Name: GetName(each), Keys: (JsonNode?)transfer.Count(each))
+        );
+        var comparison = string.Join(", ", counts.Select(count => $"{count.Keys} {count.Name}"));
+        return Printer.PrintResult(_json, code, $"Compared the keys: {comparison}\n{text}", counts);
+    }
+
+    private async Task ShowProgressAsync(Func<IProgress<BulkProgress>?, Task> run) =>
+        await ProgressBar.RunAsync(_json, async progress =>
+        {
+            // Neither standard input nor StackExchange.Redis observes the token.
+            await Task.Run(() => run(progress), stop).WaitAsync(stop);
+            return true;
+        });
+
+    private Stream OpenInput()
+    {
+        try
+        {
+            return name == BackupStreams.Name ? Console.OpenStandardInput() : File.OpenRead(name);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupFileException($"Cannot open {name}: {e.Message}", e);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+using System.Buffers;
+using System.Globalization;
+using System.IO.Pipelines;
+using System.Text.Json;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Migration;
+
+/// <summary>Reads the output of <c>etcdctl get -w json</c> token by token, because all keys are in one JSON object.</summary>
+/// <param name="input">The JSON text.</param>
+/// <param name="prefix">The bytes that are prepended to each key.</param>
+/// <param name="stop">A token that cancels the reads.</param>
+internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken stop) : ITransferSource
+{
+    private const int MaxTokenBytes = 256 << 20;
+    private const string LeaseError = "The key has a lease, whose remaining time the file lacks. Let its owner create it again.";
+
+    private JsonReaderState _state;
+    private string? _section;
+    private string? _field;
+    private (byte[]? Key, byte[]? Value, bool HasLease) _entry;
+    private long _keys;
+    private long _declaredKeys;
+    private bool _hasHeader;
+    private bool _hasValues;
+
+    public double Fraction => input.CanSeek ? (double)input.Position / Math.Max(1, input.Length) : 0;
+
+    public async IAsyncEnumerable<SourceRecord> ReadAsync()
+    {
+        var pipe = PipeReader.Create(input, new StreamPipeReaderOptions(bufferSize: 1 << 20, leaveOpen: true));
+        for (var read = default(ReadResult); !read.IsCompleted; )
+        {
+            read = await pipe.ReadAsync(stop);
+            if (read.Buffer.Length > MaxTokenBytes)
+                throw CreateError($"A value has more than {MaxTokenBytes} characters.");
+            List<SourceRecord> records = [];
+            pipe.AdvanceTo(Parse(read.Buffer, read.IsCompleted, records), read.Buffer.End);
+            foreach (var record in records)
+                yield return record;
+        }
+        await pipe.CompleteAsync();
+        if (!_hasHeader)
+            throw CreateError("It has no header.");
+        if (_keys != _declaredKeys)
+            throw CreateError($"It has {_keys} keys, but its count is {_declaredKeys}.");
+        if (_keys > 0 && !_hasValues)
+            throw CreateError("No key has a value.");
+    }
+
+    private static BackupFileException CreateError(string reason) =>
+        new(
+            $"The input is not a complete etcd range. {reason} "
+                + "Create it with: etcdctl get \"\" --prefix -w json, without --limit or --keys-only."
+        );
+
+    // The HTTP gateway of etcd writes numbers as strings.
+    private static long ReadNumber(ref Utf8JsonReader json) =>
+        json.TokenType == JsonTokenType.String ? long.Parse(json.GetString()!, CultureInfo.InvariantCulture) : json.GetInt64();
+
+    private SequencePosition Parse(ReadOnlySequence<byte> buffer, bool isLast, List<SourceRecord> records)
+    {
+        var json = new Utf8JsonReader(buffer, isLast, _state);
+        try
+        {
+            while (json.Read())
+                ReadToken(ref json, records);
+        }
+        catch (Exception e) when (e is JsonException or FormatException or InvalidOperationException or OverflowException)
+        {
+            throw CreateError(e.Message);
+        }
+        _state = json.CurrentState;
+        return buffer.GetPosition(json.BytesConsumed);
+    }
+
+    private void ReadToken(ref Utf8JsonReader json, List<SourceRecord> records)
+    {
+        switch (json.CurrentDepth, _section, json.TokenType)
+        {
+            case (1, _, JsonTokenType.PropertyName):
+                _section = json.GetString();
+                _hasHeader |= _section == "header";
+                if (_section is not ("header" or "kvs" or "more" or "count"))
+                    throw CreateError($"The field \"{_section}\" is not known.");
+                break;
+            case (1, "more", JsonTokenType.True):
+                throw CreateError("It has \"more\":true.");
+            case (1, "count", _):
+                _declaredKeys = ReadNumber(ref json);
+                break;
+            case (2, "kvs", JsonTokenType.EndObject):
+                byte[] key = [.. prefix, .. _entry.Key ?? throw CreateError($"Entry {_keys + 1} has no key.")];
+                // etcd omits an empty value.
+                records.Add(new(new(key, _entry.Value ?? [], RecordVersion.None, 0), _entry.HasLease ? LeaseError : null));
+                (_entry, _keys) = (default, _keys + 1);
+                break;
+            case (3, "kvs", JsonTokenType.PropertyName):
+                _field = json.GetString();
+                break;
+            case (3, "kvs", _) when _field == "key":
+                _entry.Key = json.GetBytesFromBase64();
+                break;
+            case (3, "kvs", _) when _field == "value":
+                (_entry.Value, _hasValues) = (json.GetBytesFromBase64(), true);
+                break;
+            case (3, "kvs", _) when _field == "lease":
+                _entry.HasLease = ReadNumber(ref json) != 0;
+                break;
+        }
+    }
+}

@@ -1,0 +1,130 @@
+using Firecloud.Client.Backup;
+using Firecloud.Client.Bulk;
+using Firecloud.Host.Options;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Migration;
+
+/// <summary>The keys of a Redis server as one side of a <see cref="Transfer"/>.</summary>
+internal sealed class RedisKeys : ITransferTarget
+{
+    private const int MaxCommandsInFlight = 2000;
+    private const int MaxBytesInFlight = 4 << 20;
+
+    private readonly RedisSession _session;
+    private readonly RedisDatabase[] _databases;
+    private readonly SizeLimits _limits;
+    private readonly List<Task> _pending = [];
+    private long _pendingBytes;
+    private long _keysRead;
+
+    public RedisKeys(RedisSession session, RedisDatabase[] selected, SizeLimits limits)
+    {
+        if (selected is [] && session.KeyCounts.FirstOrDefault(each => each is { Key: > 0, Value: > 0 }).Key is > 0 and var other)
+            throw new BadInputException(
+                $"Database {other} has keys. Select each database to copy, as in --database 0 --database {other}=db{other}:."
+            );
+        (_session, _limits) = (session, limits);
+        _databases = selected is [] ? [new(0, [])] : [.. selected.OrderByDescending(database => database.Prefix.Length)];
+    }
+
+    public bool IsTarget { get; init; }
+
+    public byte[][] Prefixes => Array.ConvertAll(_databases, database => database.Prefix);
+
+    public double Fraction =>
+        (double)_keysRead / Math.Max(1, _databases.Sum(database => _session.KeyCounts.GetValueOrDefault(database.Number)));
+
+    public async IAsyncEnumerable<SourceRecord> ReadAsync()
+    {
+        foreach (var database in _databases)
+        {
+            // The library ignores the response to its own SELECT, and would use the wrong database after a failure.
+            if (database.Number != 0)
+                await _session.SendAsync(database.Number, "SELECT", database.Number);
+            await foreach (var each in new RedisReader(_session, database, _limits).ReadAsync())
+            {
+                _keysRead += each.Record.KeyCount;
+                var owner = GetDatabase(each.Record.Key).Number;
+                if (owner == database.Number)
+                    yield return each;
+                else if (!IsTarget)
+                    yield return each with
+                    {
+                        Error =
+                            $"This key of database {database.Number} has the prefix of database {owner}. Choose another prefix.",
+                    };
+            }
+        }
+        await _session.CheckServerAsync();
+    }
+
+    public Task RaiseEpochAsync(uint sourceEpoch) => Task.CompletedTask;
+
+    public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step)
+    {
+        await foreach (var record in records)
+        {
+            if (record.ValueKind != ValueKind.String && record.Offset == 0)
+                Send("UNLINK", record.Key, []);
+            var (command, arguments) = CreateWrite(record);
+            Send(command, record.Key, arguments);
+            // If the key expired before its last chunk, that chunk would create it again.
+            if (record.ExpiresAt != 0 && record.EndOffset == record.Count)
+                Send("PEXPIREAT", record.Key, [record.ExpiresAt]);
+            await AdvanceAsync(step, record.KeyCount, record.Size);
+        }
+        await CompleteAsync(step);
+    }
+
+    public async Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step)
+    {
+        foreach (var key in keys)
+        {
+            Send("UNLINK", key, []);
+            await AdvanceAsync(step, 1, key.Length);
+        }
+        await CompleteAsync(step);
+    }
+
+    private static (string Command, IEnumerable<object> Arguments) CreateWrite(BackupRecord record)
+    {
+        var type = ValueKinds.ToType(record.ValueKind);
+        if (type == ValueKind.String)
+            return ("SET", [record.Value]);
+        var elements = CollectionValue.Decode(record.Value, type);
+        return type switch
+        {
+            ValueKind.Hash => ("HSET", elements.SelectMany(each => new object[] { each.Name.ToArray(), each.Value.ToArray() })),
+            ValueKind.SortedSet => ("ZADD", elements.SelectMany(each => new object[] { each.Score, each.Name.ToArray() })),
+            _ => (type == ValueKind.Set ? "SADD" : "RPUSH", elements.Select(each => (object)each.Name.ToArray())),
+        };
+    }
+
+    // The longest prefix decides, so that the mapping is reversible.
+    private RedisDatabase GetDatabase(byte[] key) => _databases.First(database => key.AsSpan().StartsWith(database.Prefix));
+
+    private void Send(string command, byte[] key, IEnumerable<object> arguments)
+    {
+        var database = GetDatabase(key);
+        _pending.Add(_session.SendAsync(database.Number, command, [key[database.Prefix.Length..], .. arguments]));
+    }
+
+    private async Task AdvanceAsync(ProgressStep step, int keys, int bytes)
+    {
+        step.Add(keys, bytes);
+        _pendingBytes += bytes;
+        if (_pending.Count < MaxCommandsInFlight && _pendingBytes < MaxBytesInFlight)
+            return;
+        await Task.WhenAll(_pending);
+        _pending.Clear();
+        _pendingBytes = 0;
+    }
+
+    private async Task CompleteAsync(ProgressStep step)
+    {
+        await Task.WhenAll(_pending);
+        await _session.CheckServerAsync();
+        step.Complete();
+    }
+}

@@ -1,0 +1,216 @@
+using System.Buffers;
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Model;
+using StackExchange.Redis;
+
+namespace Firecloud.Host.Migration;
+
+/// <summary>Reads the keys of one Redis database. Small keys are read concurrently, and large ones page by page.</summary>
+/// <param name="session">The connection.</param>
+/// <param name="database">The database.</param>
+/// <param name="limits">The size limits of the Firecloud cluster.</param>
+internal sealed class RedisReader(RedisSession session, RedisDatabase database, SizeLimits limits)
+{
+    private const int MaxPageElements = 1000;
+    private const int PageBytes = 256 << 10;
+    private const int MaxBytesInFlight = 16 << 20;
+    private const int NoExpiry = -1;
+    private const int NoKey = -2;
+
+    private static readonly Dictionary<string, CollectionType> CollectionTypes = new()
+    {
+        ["hash"] = new(ValueKind.Hash, "HLEN", "HSCAN", "HGETALL", []),
+        ["set"] = new(ValueKind.Set, "SCARD", "SSCAN", "SMEMBERS", []),
+        ["zset"] = new(ValueKind.SortedSet, "ZCARD", "ZSCAN", "ZRANGE", [0, -1, "WITHSCORES"]),
+        ["list"] = new(ValueKind.List, "LLEN", "LRANGE", "LRANGE", [0, -1]),
+    };
+
+    public async IAsyncEnumerable<SourceRecord> ReadAsync()
+    {
+        var cursor = "0";
+        do
+        {
+            var page = await SendAsync("SCAN", cursor, "COUNT", MaxPageElements);
+            cursor = (string)page[0]!;
+            var keys = new Queue<KeyInfo>(await Task.WhenAll(((byte[][])page[1]!).Select(InspectAsync)));
+            while (keys.Count > 0)
+            {
+                List<Task<IEnumerable<SourceRecord>>> reads = [];
+                for (var bytes = 0L; bytes < MaxBytesInFlight && keys.TryDequeue(out var key); bytes += key.Bytes)
+                    reads.Add(ReadKeyAsync(key));
+                foreach (var record in (await Task.WhenAll(reads)).SelectMany(records => records))
+                    yield return record;
+            }
+        } while (cursor != "0");
+    }
+
+    private static bool IsHyperLogLog(byte[] value) =>
+        value.AsSpan().StartsWith("HYLL"u8) && value is [_, _, _, _, 0 or 1, 0, 0, 0, ..];
+
+    private static double ParseScore(ReadOnlySpan<byte> text) =>
+        !text.EndsWith("inf"u8) ? double.Parse(text, CultureInfo.InvariantCulture)
+        : text[0] == '-' ? double.NegativeInfinity
+        : double.PositiveInfinity;
+
+    private static (byte[] Name, byte[] Value)[] ToElements(RedisResult response, ValueKind type)
+    {
+        var items = (byte[][])response!;
+        return type switch
+        {
+            ValueKind.Hash => [.. items.Chunk(2).Select(pair => (pair[0], pair[1]))],
+            ValueKind.SortedSet =>
+            [
+                .. items.Chunk(2).Select(pair => (pair[0], CollectionValue.EncodeScore(ParseScore(pair[1])))),
+            ],
+            _ => Array.ConvertAll(items, item => (item, Array.Empty<byte>())),
+        };
+    }
+
+    private Task<RedisResult> SendAsync(string command, params object[] arguments) =>
+        session.SendAsync(database.Number, command, arguments);
+
+    private SourceRecord[] Reject(KeyInfo key, string error) =>
+        [SourceRecord.Unsupported([.. database.Prefix, .. key.Name], error)];
+
+    private async Task<KeyInfo> InspectAsync(byte[] name)
+    {
+        var responses = await Task.WhenAll(SendAsync("TYPE", name), SendAsync("MEMORY", "USAGE", name));
+        return new(name, (string)responses[0]!, (long?)responses[1] ?? 0);
+    }
+
+    // Returns no record if the key no longer exists.
+    private async Task<IEnumerable<SourceRecord>> ReadKeyAsync(KeyInfo key)
+    {
+        try
+        {
+            return key.Type == "none" ? []
+                : key.Type == "string" ? await ReadStringAsync(key)
+                : CollectionTypes.TryGetValue(key.Type, out var type) ? await ReadCollectionAsync(key, type)
+                : Reject(key, $"The type {key.Type} is not supported.");
+        }
+        catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "WRONGTYPE"))
+        {
+            return Reject(key, "The type changed while the key was read. Run the command again.");
+        }
+    }
+
+    private async Task<SourceRecord[]> ReadStringAsync(KeyInfo key)
+    {
+        if (
+            key.Bytes > limits.MaxValueBytes
+            && limits.ValidateValue(int.CreateSaturating((long)await SendAsync("STRLEN", key.Name))) is { } error
+        )
+            return Reject(key, error);
+        return (byte[]?)await SendAsync("GET", key.Name) is { } value && await ReadExpiryAsync(key) is { } record
+            ? [new(record with { Value = value }, IsHyperLogLog(value) ? "HyperLogLogs are not supported." : null)]
+            : [];
+    }
+
+    // Every chunk has the total count, which is known only after the last page.
+    private async Task<IEnumerable<SourceRecord>> ReadCollectionAsync(KeyInfo key, CollectionType type)
+    {
+        var (chunks, count, isReturned) = (new Spool(), 0L, false);
+        try
+        {
+            await foreach (var elements in ReadPagesAsync(key, type).Where(page => page.Length > 0))
+            {
+                if (type.Kind == ValueKind.Hash && session.HasFieldExpiry)
+                {
+                    var times = await SendAsync("HPTTL", [key.Name, "FIELDS", elements.Length, .. elements.Select(e => e.Name)]);
+                    if (((long[]?)times ?? []).Any(time => time >= 0))
+                        return Reject(key, "A field has its own expiration, which is not supported. Remove it with HPERSIST.");
+                }
+                var chunk = new ArrayBufferWriter<byte>();
+                foreach (var (name, value) in elements)
+                    HashValue.WriteField(chunk, name, value);
+                chunks.Write(chunk.WrittenSpan);
+                count += elements.Length;
+            }
+            if (await ReadExpiryAsync(key) is not { } record)
+                return [];
+            isReturned = true;
+            return ToRecords(record with { ValueKind = type.Kind }, chunks, count);
+        }
+        finally
+        {
+            if (!isReturned)
+                chunks.Dispose();
+        }
+    }
+
+    private IEnumerable<SourceRecord> ToRecords(BackupRecord record, Spool chunks, long count)
+    {
+        using var disposal = chunks;
+        var offset = 0L;
+        foreach (var value in chunks.Read())
+        {
+            var elements = HashValue.CountFields(value);
+            yield return new(
+                elements == count && record.ValueKind != ValueKind.List && !TreeRoot.IsNeededFor(value, limits.MaxValueBytes)
+                    ? record with
+                    {
+                        Value = FirecloudLines.SortFields(value),
+                    }
+                    : record with
+                    {
+                        Value = value,
+                        ValueKind = ValueKinds.ToTree(record.ValueKind),
+                        Offset = offset,
+                        Count = count,
+                    }
+            );
+            offset += elements;
+        }
+    }
+
+    // A scan can repeat an element. The digest and the tree builder both keep only its last value.
+    private async IAsyncEnumerable<(byte[] Name, byte[] Value)[]> ReadPagesAsync(KeyInfo key, CollectionType type)
+    {
+        if (key.Bytes <= PageBytes)
+        {
+            yield return ToElements(await SendAsync(type.ReadAll, [key.Name, .. type.ReadAllArguments]), type.Kind);
+            yield break;
+        }
+        var length = (long)await SendAsync(type.Count, key.Name);
+        var pageLength = Math.Clamp(length * PageBytes / key.Bytes, 1, MaxPageElements);
+        if (type.Kind == ValueKind.List)
+        {
+            for (var start = 0L; start < length; start += pageLength)
+                yield return ToElements(await SendAsync(type.ReadPage, key.Name, start, start + pageLength - 1), type.Kind);
+            yield break;
+        }
+        var cursor = "0";
+        do
+        {
+            var page = await SendAsync(type.ReadPage, key.Name, cursor, "COUNT", pageLength);
+            cursor = (string)page[0]!;
+            yield return ToElements(page[1], type.Kind);
+        } while (cursor != "0");
+    }
+
+    // Returns a record without a value, or null if the key no longer exists. This read follows that of the value, so that a
+    // collection that expires between two pages is omitted instead of truncated.
+    private async Task<BackupRecord?> ReadExpiryAsync(KeyInfo key)
+    {
+        var expiry = SendAsync(session.HasExpireTime ? "PEXPIRETIME" : "PTTL", key.Name);
+        var originMs =
+            !session.HasExpireTime && await SendAsync("TIME") is var now ? (long)now[0] * 1000 + (long)now[1] / 1000 : 0;
+        var ms = (long)await expiry;
+        return ms == NoKey
+            ? null
+            : new([.. database.Prefix, .. key.Name], [], RecordVersion.None, ms == NoExpiry ? 0 : originMs + ms);
+    }
+
+    // The size is the server's estimate.
+    private readonly record struct KeyInfo(byte[] Name, string Type, long Bytes);
+
+    private sealed record CollectionType(
+        ValueKind Kind,
+        string Count,
+        string ReadPage,
+        string ReadAll,
+        object[] ReadAllArguments
+    );
+}

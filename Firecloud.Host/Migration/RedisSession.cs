@@ -1,0 +1,113 @@
+using System.Globalization;
+using Firecloud.Client;
+using StackExchange.Redis;
+
+namespace Firecloud.Host.Migration;
+
+/// <summary>A connection to one process of a standalone Redis primary.</summary>
+/// <remarks>The methods throw <see cref="FirecloudRefusedException"/>, whose message never has the password.</remarks>
+/// <param name="options">The address and the credentials.</param>
+internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
+{
+    private const int TimeoutMs = 60_000;
+
+    private ConnectionMultiplexer? _connection;
+    private string? _runId;
+
+    /// <summary>Gets the initial number of keys in each database that is not empty.</summary>
+    public Dictionary<int, long> KeyCounts { get; } = [];
+
+    public bool HasExpireTime { get; private set; }
+
+    public bool HasFieldExpiry { get; private set; }
+
+    public static bool IsServerError(Exception e, string text) =>
+        e.InnerException is RedisServerException cause && cause.Message.Contains(text, StringComparison.Ordinal);
+
+    public async Task ConnectAsync()
+    {
+        options.Protocol = RedisProtocol.Resp2;
+        options.AllowAdmin = true; // INFO
+        options.AbortOnConnectFail = true;
+        options.ConnectRetry = 1;
+        options.AsyncTimeout = TimeoutMs;
+        options.BacklogPolicy = BacklogPolicy.FailFast;
+        options.IncludeDetailInExceptions = false;
+        // These features would need further rights.
+        options.TieBreaker = options.ConfigurationChannel = "";
+        options.CommandMap = CommandMap.Create(["SUBSCRIBE", "CONFIG", "CLUSTER"], available: false);
+        try
+        {
+            _connection = await ConnectionMultiplexer.ConnectAsync(options);
+        }
+        catch (RedisException e)
+        {
+            var reason = e.InnerException is null ? "" : $" ({e.GetBaseException().Message})";
+            throw CreateError($"The connection failed{reason}. Check the address, the user, the password and the TLS options.");
+        }
+        foreach (var (name, value) in await CheckServerAsync())
+        {
+            // The line has the form db0:keys=1,expires=0.
+            if (name is ['d', 'b', .. var digits] && int.TryParse(digits, out var number))
+                KeyCounts[number] = long.Parse(value.Split('=', ',')[1], CultureInfo.InvariantCulture);
+        }
+        HasExpireTime = await HasCommandAsync("PEXPIRETIME");
+        HasFieldExpiry = await HasCommandAsync("HPTTL");
+    }
+
+    /// <summary>Verifies that the server has all keys and has not been replaced, and returns the fields of INFO.</summary>
+    public async Task<Dictionary<string, string>> CheckServerAsync()
+    {
+        Dictionary<string, string> info = [];
+        foreach (var line in $"{await SendAsync(0, "INFO")}".Split("\r\n"))
+        {
+            if (line.Split(':', 2) is [var name, var value])
+                info[name] = value;
+        }
+        if (info.GetValueOrDefault("cluster_enabled") == "1")
+            throw CreateError(
+                "A node of a Redis Cluster has only some of the keys. Use a standalone server that has all of them."
+            );
+        if (info.GetValueOrDefault("role") != "master")
+            throw CreateError("The server is a replica or a sentinel, so it may lack writes. Specify the primary.");
+        // The library reconnects automatically, but a cursor of SCAN would skip keys in another process.
+        var runId = info.GetValueOrDefault("run_id");
+        return (_runId ??= runId) == runId ? info : throw CreateError("The server has restarted. Run the command again.");
+    }
+
+    /// <summary>Sends a command. Commands run in the order of the calls.</summary>
+    public async Task<RedisResult> SendAsync(int database, string command, params object[] arguments)
+    {
+        try
+        {
+            return await _connection!.GetDatabase(database).ExecuteAsync(command, arguments);
+        }
+        catch (Exception e) when (e is RedisException or RedisTimeoutException or RedisCommandException)
+        {
+            throw new FirecloudRefusedException(Describe($"{command} failed in database {database}: {e.Message}"), e);
+        }
+    }
+
+    public void Dispose() => _connection?.Dispose();
+
+    private FirecloudRefusedException CreateError(string message) => new(Describe(message));
+
+    // A server quotes the arguments of a command that it does not know, which can be AUTH.
+    private string Describe(string message) =>
+        $"Redis at {EndPointCollection.ToString(options.EndPoints[0])}: "
+        + (options.Password is [_, ..] password ? message.Replace(password, "***", StringComparison.Ordinal) : message);
+
+    // Version numbers do not identify the features of forks, and a call without arguments needs no rights.
+    private async Task<bool> HasCommandAsync(string command)
+    {
+        try
+        {
+            await SendAsync(0, command);
+            return true;
+        }
+        catch (FirecloudRefusedException e) when (e.InnerException is RedisServerException)
+        {
+            return !IsServerError(e, "unknown command");
+        }
+    }
+}

@@ -1,0 +1,194 @@
+using System.Diagnostics;
+using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Firecloud.Host.Migration;
+using Firecloud.IntegrationTests.Resp;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using Xunit.Abstractions;
+using ConfigurationOptions = StackExchange.Redis.ConfigurationOptions;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Moves keys from a real redis-server to Firecloud and back.</summary>
+public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output) : IClassFixture<InProcessNode>
+{
+    private const string MixedKeys = """
+        for i = ARGV[1], ARGV[2] do
+          local key, kind = 'k:' .. i, i % 10
+          if kind == 0 then redis.call('HSET', key, 'name', i, '', '', '\255', '007')
+          elseif kind == 1 then redis.call('SADD', key, i, '', '-0', '1.0')
+          elseif kind == 2 then redis.call('ZADD', key, i / 7, 'a', 'inf', 'b', '-inf', '', '1e-300', 'c')
+          elseif kind == 3 then redis.call('RPUSH', key, 'b', i, '', 'b')
+          else redis.call('SET', key, redis.sha1hex(i) .. '\0\255' .. redis.sha1hex(key)) end
+          if i % 3 == 0 then redis.call('PEXPIREAT', key, 4000000000000 + i) end
+        end
+        """;
+
+    private const string LargeCollections = """
+        for i = ARGV[1], ARGV[2] do
+          local name = string.rep('x', ARGV[3]) .. i
+          redis.call('HSET', 'hash', name, i)
+          redis.call('SADD', 'set', name)
+          redis.call('ZADD', 'zset', i / 3, name)
+          redis.call('RPUSH', 'list', name)
+        end
+        """;
+
+    private const string UnusualKeys = """
+        redis.call('SET', '\255\0', '')
+        redis.call('SETBIT', 'bitmap', 100, 1)
+        redis.call('GEOADD', 'geo', 13.4, 52.5, 'Berlin')
+        redis.call('SET', '', 'v')
+        redis.call('SET', '\0firecloud\0x', 'v')
+        redis.call('SETRANGE', 'long value', 1048576, 'v')
+        redis.call('RPUSH', 'long element', 'a', string.rep('v', 1048577), 'b')
+        redis.call('XADD', 'stream', '*', 'a', 'b')
+        redis.call('PFADD', 'visitors', 'a')
+        redis.call('SET', 'one:a', 'from 0')
+        redis.call('SELECT', 1)
+        redis.call('SET', 'a', 'from 1')
+        redis.call('SET', '', 'v')
+        redis.call('SET', string.rep('k', 1024), 'v')
+        """;
+
+    private static readonly SizeLimits Limits = new(1024, 1 << 20);
+
+    private string _address = node.Address;
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Import_and_export_move_all_supported_keys_and_keep_the_others_in_Redis()
+    {
+        await using var server = await RealRedis.StartAsync("--enable-debug-command", "yes");
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await FillAsync(redis, keys: 1500, elements: 600, padding: 500);
+        await redis.ExecuteAsync("EVAL", UnusualKeys, "0");
+        string[] source = [$"redis://127.0.0.1:{server.Port}", "--database", "0", "--database", "1=one:"];
+        await node.Client.PutAsync("k:4", "old");
+        await node.Client.PutAsync("old", "old");
+
+        var report = await RunAsync(3, ["import", .. source]);
+        string[] skipped =
+        [
+            "",
+            "\0firecloud\0x",
+            "long element",
+            "long value",
+            "one:a",
+            "one:" + new string('k', 1024),
+            "stream",
+            "visitors",
+        ];
+        Assert.Equal([.. skipped.Select(key => $"unsupported {key}"), "different k:4"], GetFindings(report));
+        Assert.Matches("--skip-unsupported.*--overwrite", $"{report[^1]["message"]}");
+        Assert.Null(await node.Client.GetAsync("k:5"));
+
+        await RunAsync(0, ["import", .. source, "--skip-unsupported", "--overwrite", "--delete-extra"]);
+        Assert.Equal("from 1", (await node.Client.GetAsync("one:a"))!.Text);
+        Assert.Equal(4000000000006, (await node.Client.GetAsync("k:6"))!.ExpiresAt!.Value.ToUnixTimeMilliseconds());
+
+        var digest = await redis.ExecuteAsync("DEBUG", "DIGEST");
+        await PlantAndFindDifferencesAsync(redis, source);
+        await redis.ExecuteAsync("DEL", "hash", "set", "zset", "geo", "bitmap", "k:1", "k:2", "k:3", "k:30", "k:9");
+        await RunAsync(0, ["export", .. source, "--overwrite", "--delete-extra"]);
+        Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
+    }
+
+    [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
+    public async Task Import_moves_a_million_keys_although_it_is_killed_once()
+    {
+        await using var server = await RealRedis.StartAsync("--enable-debug-command", "yes");
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { OnDisk = true });
+        await FillAsync(redis, keys: 1_000_000, elements: 100_000, padding: 10);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        _address = cluster.Addresses[0];
+
+        await using (var killed = ServerProcess.StartHost("import", url, "--node", _address))
+        {
+            // About a third of the keys have arrived when 40 of these 111 have.
+            for (var clock = Stopwatch.StartNew(); await cluster.Client.KeysAsync(KeyRange.Prefix("k:7777")).CountAsync() < 40; )
+            {
+                Assert.True(killed.IsRunning, killed.LogTail);
+                await Polling.DelayAsync(clock.Elapsed);
+            }
+            output.WriteLine($"Killed at {killed.ResidentBytes >> 20} MiB:\n{killed.Log}");
+        }
+        Assert.InRange((int)(await RunAsync(0, "import", url))[^1]["missing"]!, 1, 999_999);
+        Assert.Equal(1_000_004, (int)(await RunAsync(0, "import", url, "--verify"))[^1]["equal"]!);
+
+        var digest = await redis.ExecuteAsync("DEBUG", "DIGEST");
+        await PlantAndFindDifferencesAsync(redis, [url]);
+        await redis.ExecuteAsync("FLUSHALL");
+        await RunAsync(0, "export", url);
+        Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task RedisKeys_fails_instead_of_returning_a_part_of_the_keys()
+    {
+        await using var server = await RealRedis.StartAsync("--rename-command", "PEXPIRETIME", "");
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await redis.PipelineAsync(["SELECT", "1"], ["SET", "a", "v", "PXAT", "4000000000000"]);
+        var options = ConfigurationOptions.Parse($"127.0.0.1:{server.Port},connectTimeout=60000");
+        using var session = new RedisSession(options);
+        await session.ConnectAsync();
+        Assert.Equal(4e12, Assert.Single(await ReadExpirationsAsync(1)), tolerance: 60_000);
+        Assert.Throws<Host.Options.BadInputException>(() => new RedisKeys(session, [], Limits));
+
+        await redis.ExecuteAsync("REPLICAOF", "127.0.0.1", "1");
+        Assert.Contains("replica", await GetErrorAsync(1), StringComparison.Ordinal);
+        Assert.Contains("SELECT", await GetErrorAsync(99), StringComparison.Ordinal);
+        await server.DisposeAsync();
+        Assert.Contains("SCAN failed", await GetErrorAsync(0), StringComparison.Ordinal);
+
+        async Task<List<long>> ReadExpirationsAsync(int database) =>
+            await new RedisKeys(session, [new(database, [])], Limits)
+                .ReadAsync()
+                .Select(each => each.Record.ExpiresAt)
+                .ToListAsync();
+
+        async Task<string> GetErrorAsync(int database) =>
+            (await Assert.ThrowsAsync<FirecloudRefusedException>(() => ReadExpirationsAsync(database))).Message;
+    }
+
+    private static async Task FillAsync(RespTestClient redis, int keys, int elements, int padding)
+    {
+        const int Step = 10_000;
+        foreach (var (script, count) in new[] { (MixedKeys, keys), (LargeCollections, elements) })
+        {
+            for (var done = 0; done < count; done += Step)
+                await redis.ExecuteAsync("EVAL", script, "0", $"{done + 1}", $"{Math.Min(done + Step, count)}", $"{padding}");
+        }
+    }
+
+    private static IEnumerable<string> GetFindings(JsonNode[] lines) =>
+        lines[..^1].Select(line => $"{line["finding"]} {line["key"]}");
+
+    private async Task PlantAndFindDifferencesAsync(RespTestClient redis, string[] source)
+    {
+        await redis.PipelineAsync(["DEL", "k:5"], ["PERSIST", "k:6"], ["LSET", "list", "550", "other"], ["SET", "new", "v"]);
+        var findings = GetFindings(await RunAsync(1, ["import", .. source, "--verify", "--skip-unsupported"]));
+        Assert.Equal(
+            ["extra k:5", "different k:6", "different list", "missing new"],
+            findings.Where(finding => !finding.StartsWith("unsupported", StringComparison.Ordinal))
+        );
+    }
+
+    private async Task<JsonNode[]> RunAsync(int exitCode, params string[] arguments)
+    {
+        var clock = Stopwatch.StartNew();
+        var result = await Command.RunAsync(
+            Command.Host([.. arguments, "--node", _address, "--json"]),
+            "",
+            TimeSpan.FromMinutes(10)
+        );
+        Assert.True(result.ExitCode == exitCode, $"{result}");
+        var lines = result.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries);
+        output.WriteLine($"{string.Join(' ', arguments)} took {clock.Elapsed.TotalSeconds:F1} s: {lines[^1]}");
+        return Array.ConvertAll(lines, line => JsonNode.Parse(line)!);
+    }
+}
