@@ -245,8 +245,7 @@ internal static class BackupCommands
                             : parseResult.GetValue(prefix) is { } start
                                 ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, cancellationToken)
                             : FirecloudLines.ExportAsync(client, output, progress, cancellationToken));
-                        // Print no summary when exporting to standard output, because the summary would be mixed with the exported
-                        // data.
+                        // On standard output, a summary would be mixed with the exported data.
                         return () =>
                             name == BackupStreams.Name
                                 ? ExitCodes.Success
