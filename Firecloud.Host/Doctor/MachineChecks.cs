@@ -4,15 +4,9 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-<<<<<<< HEAD
-using Firecloud.Protocol.Files;
-=======
 using Firecloud.Client;
-<<<<<<< HEAD
->>>>>>> f0f13869 (doctor: recognize a running node without the lock of its store)
-=======
+using Firecloud.Protocol.Files;
 using Firecloud.Server.Web;
->>>>>>> e97bf204 (doctor: recognize the HTTP port of a waiting spare)
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Runtime;
