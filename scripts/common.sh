@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Variables and functions that the other scripts share. Load this file with `source`.
 # The scripts must run with the Bash 3.2 and the BSD tools of macOS. Before Bash 4.4, `set -u` rejects an empty array.
 if ((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] < 404)); then set +u; fi

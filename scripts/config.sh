@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Defines the servers that launch.sh, kill.sh, partition.sh and firecloud operate on. Environment variables override these defaults,
 # for example: FIRECLOUD_SERVERS="10.0.0.1:8808 10.0.0.2:8808 10.0.0.3:8808" scripts/launch.sh
 

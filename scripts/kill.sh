@@ -18,6 +18,7 @@ if [[ $# == 1 ]]; then index="$(index_of "$1")"; fi
 stopping=()
 for i in ${index:-"${!servers[@]}"}; do
     if ! is_local_server "$i"; then
+        # shellcheck disable=SC2046 # An empty option must not become an argument.
         run_remote "$i" scripts/kill.sh $([[ $signal == TERM ]] || print_line -9) "$i"
     elif [[ -z "$(pid_of "$i")" ]]; then
         print_line "Server $i (${servers[$i]}) is not running."

@@ -20,7 +20,7 @@ skipped and listed if these are missing.
 TEXT
 }
 
-filter="Category!=Soak" integration=yes install= no_skips=
+filter="Category!=Soak" integration=yes install="" no_skips=""
 for option in "$@"; do
     case "$option" in
         --fast) integration= ;;
@@ -34,8 +34,10 @@ done
 
 passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
+# shellcheck disable=SC2329 # The trap calls this function.
 children_of() { cat /proc/"$1"/task/*/children 2> /dev/null || pgrep -P "$1"; }
 # Background jobs ignore Ctrl-C, so the script stops their commands when it exits.
+# shellcheck disable=SC2154 # The loop assigns the variable.
 trap 'for job in $(jobs -pr); do kill $(children_of "$job") 2> /dev/null || true; done; rm -rf "$results"' EXIT
 
 step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
