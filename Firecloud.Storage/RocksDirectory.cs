@@ -39,7 +39,7 @@ internal sealed class RocksDirectory : IDisposable
             options.EffectiveWriteBufferBytes,
             options.IdleFlushDelay
         );
-        CheckFormatBeforeOpening(options);
+        StoreFormat.Check(options);
         var syncMarker = StoreDirectory.Prepare(_directory, isReadOnly);
         try
         {
@@ -93,6 +93,7 @@ internal sealed class RocksDirectory : IDisposable
     {
         if (!StoreDirectory.HasDatabase(options.DataDirectory))
         {
+            StoreFormat.CheckMarkers(options.DataDirectory);
             if (Path.Exists(options.DataDirectory))
                 StoreDirectory.Prepare(options.DataDirectory, isReadOnly: true)?.Dispose();
             return null;
@@ -316,37 +317,6 @@ internal sealed class RocksDirectory : IDisposable
             : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_directory}";
     }
 
-    // Checks the storage format through a read-only handle, because opening a database for writing rewrites its log and manifest.
-    // A directory in an unsupported format must remain unmodified.
-    private void CheckFormatBeforeOpening(RocksStoreOptions options)
-    {
-        if (!StoreDirectory.HasDatabase(_directory))
-            return;
-        try
-        {
-            using var db = RocksDb.OpenReadOnly(RocksTuning.CreateOptions(options, createIfMissing: false), _directory, false);
-            var key = RocksLayout.KeyOf(RocksTable.Header);
-            if (db.Get(key) is { } value)
-                CheckFormat(RocksLayout.ReadHeader(RocksLayout.VerifyChecksum(key, value)));
-        }
-        catch (Exception e) when (e is RocksDbException or MalformedBytesException)
-        {
-            // Ignore the error; the read-write open that follows reports any real problem. A read-only handle does not take the
-            // directory lock, so concurrent writes by another process can look like corruption.
-        }
-    }
-
-    private void CheckFormat(RocksHeader header)
-    {
-        if (header.Format == RocksLayout.Format)
-            return;
-        throw new StoreRefusedException(
-            $"The data directory {_directory} has storage format {header.Format}, but this program supports only format "
-                + $"{RocksLayout.Format}. Nothing was changed. To keep the data, start the version of Firecloud that wrote the "
-                + "directory, run 'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories."
-        );
-    }
-
     // Every Firecloud store has a marker file that records the last synced batch. A database without that file either belongs to
     // another program or is corrupt.
     private SyncMarker RequireSyncMarker(SyncMarker? syncMarker)
@@ -411,7 +381,7 @@ internal sealed class RocksDirectory : IDisposable
 
     private void CheckHeader(RocksHeader stored, RocksHeader expected)
     {
-        CheckFormat(stored);
+        StoreFormat.Check(_directory, stored.Format);
         if (stored.Member != expected.Member)
             throw Mismatch($"belongs to member {stored.Member}, but this node is configured as member {expected.Member}.");
         if (stored.Shards != expected.Shards)

@@ -12,6 +12,16 @@ internal static class RocksErrors
     private static readonly string[] AccessErrors = ["Permission denied", "Access is denied", "used by another process"];
     private static readonly string[] LockErrors = ["lock hold by", "While lock file", "Failed to create lock file"];
 
+    // RocksDB reports table files and manifest entries in a newer format as corruption.
+    private static readonly string[] NewerFormatMessages =
+    [
+        "newer version of RocksDB",
+        "unsupported format_version",
+        "VersionEdit: unknown tag",
+        "custom field not supported",
+        "unsupported critical custom field",
+    ];
+
     /// <summary>
     /// Returns true if the error means that data is corrupt or files are missing, in which case the store is considered lost.
     /// </summary>
@@ -38,11 +48,20 @@ internal static class RocksErrors
             $"{location} has a valid checksum but cannot be decoded: {detail} A newer version of Firecloud wrote this data. Run that version. Nothing was changed."
         );
 
-    // RocksDB reports a table file in a newer format as corruption.
-    private static bool IsNewerFormat(string message) => message.Contains("newer version of RocksDB", StringComparison.Ordinal);
+    /// <summary>Creates the exception for database files that use an unknown feature of RocksDB.</summary>
+    public static StoreRefusedException NewerDatabase(string location, string detail) =>
+        new(
+            $"{location} has a format that this program does not support ({detail}). If a newer version of Firecloud has used the "
+                + "data directory, run that version. Otherwise, move the directory aside, so that the node recovers from the other members."
+        );
+
+    public static bool IsNewerFormat(string message) =>
+        Array.Exists(NewerFormatMessages, text => message.Contains(text, StringComparison.Ordinal));
 
     public static Exception FromOpenError(string directory, Exception e)
     {
+        if (IsNewerFormat(e.Message))
+            return NewerDatabase($"The store in {directory}", e.Message);
         if (LockErrors.Any(e.Message.Contains))
         {
             return new StoreRefusedException(
@@ -56,7 +75,7 @@ internal static class RocksErrors
     }
 
     public static Exception FromReadError(string location, Exception e) =>
-        IsNewerFormat(e.Message) ? UnknownFormat(location, e.Message)
+        IsNewerFormat(e.Message) ? NewerDatabase(location, e.Message)
         : IsCorruption(e.Message) ? new StoreCorruptedException($"{location} cannot be read: {e.Message}", e)
         : new StoreFailedException($"{location} cannot be read: {e.Message}", e);
 

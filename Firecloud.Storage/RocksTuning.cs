@@ -26,6 +26,9 @@ internal static class RocksTuning
     // Small files let the garbage collection proceed in small steps, which matters on a nearly full disk.
     public const int BlobFileBytes = 32 << 20;
 
+    // The default changes with RocksDB, so an update of the package would otherwise prevent a rollback.
+    private const int TableFormatVersion = 7;
+
     private const long RefillMicroseconds = 100_000;
     private const int Fairness = 10;
 
@@ -36,6 +39,7 @@ internal static class RocksTuning
             .SetPinL0FilterAndIndexBlocksInCache(true)
             .SetFilterPolicy(BloomFilterPolicy.Create(10, false));
         var native = Native.Instance;
+        native.rocksdb_block_based_options_set_format_version(tables.Handle, TableFormatVersion);
         // Use partitioned indexes and filters. Without partitioning, they grow to several megabytes and have to be read again for
         // every record lookup.
         native.rocksdb_block_based_options_set_index_type(tables.Handle, TwoLevelIndexType);
@@ -83,6 +87,8 @@ internal static class RocksTuning
         native.rocksdb_options_set_blob_gc_force_threshold(database.Handle, 0);
         native.rocksdb_options_set_blob_cache(database.Handle, cache);
         native.rocksdb_cache_destroy(cache); // The options keep their own references to the cache.
+        // By default, each table file contains the host name.
+        native.rocksdb_options_set_db_host_id(database.Handle, "firecloud\0"u8.ToArray());
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
         native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
         native.rocksdb_options_add_compact_on_deletion_collector_factory_del_ratio(

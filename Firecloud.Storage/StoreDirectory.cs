@@ -26,6 +26,7 @@ internal static partial class StoreDirectory
         "MANIFEST-000001",
         "000000.dbtmp",
         "000001.dbtmp",
+        StoreFormat.MarkerFileName,
         SyncMarker.FileName,
         SyncMarker.TemporaryFileName,
     ];
@@ -211,6 +212,7 @@ internal static partial class StoreDirectory
             if (isReadOnly)
                 return syncMarker;
             RestrictToOwner(directory); // A directory with unrelated files is refused below, and keeps its permissions.
+            DurableFiles.Write(Path.Combine(directory, StoreFormat.MarkerFileName), "");
             syncMarker ??= SyncMarker.Create(directory);
             DurableFiles.SyncDirectoryAndAncestors(directory);
             return syncMarker;

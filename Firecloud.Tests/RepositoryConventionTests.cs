@@ -111,6 +111,7 @@ public partial class RepositoryConventionTests
             Assert.Contains($"| {table} | `{(char)table}`", document, StringComparison.Ordinal);
         string[] files =
         [
+            StoreFormat.MarkerFileName,
             SyncMarker.FileName,
             DiskSpace.ReserveFileName,
             StoreDirectory.CorruptionMarkerFileName,

@@ -25,6 +25,8 @@ internal sealed class SpareDirectory(StorageSettings storage)
     {
         if (!storage.IsOnDisk)
             return null;
+        // The assignment of a newer version must not be reported as corrupt.
+        StoreFormat.CheckMarkers(storage.DataDirectory);
         try
         {
             if (File.Exists(FilePath))

@@ -96,19 +96,50 @@ public sealed class RocksRefusalTests : IDisposable
         // Another storage format may use a different layout for the sync marker file. The store must not mistake that layout for
         // corruption.
         File.WriteAllText(Path.Combine(_fixture.DataDirectory, SyncMarker.FileName), "unknown layout");
-        var before = DescribeFiles();
 
-        var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrRecreate(_fixture.Options));
-        var doctorError = Assert.Throws<StoreRefusedException>(() => RocksDirectory.Inspect(_fixture.Options));
-
-        Assert.Equal(
+        var remedy =
+            format > RocksLayout.Format
+                ? "A newer version of Firecloud wrote the directory. Start this node with that version or a later one."
+                : "To keep the data, start the version of Firecloud that wrote the directory, run "
+                    + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.";
+        AssertRefusedAndUnmodified(
             $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 11. "
-                + "Nothing was changed. To keep the data, start the version of Firecloud that wrote the directory, run "
-                + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.",
-            error.Message
+                + $"Nothing was changed. {remedy}"
         );
-        Assert.Equal(error.Message, doctorError.Message);
-        Assert.Equal(before, DescribeFiles());
+    }
+
+    [Theory, InlineData(true), InlineData(false)]
+    public void Store_leaves_a_directory_with_a_newer_marker_unmodified_although_its_files_look_corrupt(bool hasCurrentFile)
+    {
+        _fixture.Open().Dispose();
+        File.Copy(_fixture.Files(StoreFormat.MarkerFileName).Single(), Path.Combine(_fixture.DataDirectory, "format-99"));
+        File.WriteAllText(_fixture.Files("MANIFEST-*").Single(), "unknown layout");
+        if (!hasCurrentFile)
+            File.Delete(_fixture.Files("CURRENT").Single());
+        AssertRefusedAndUnmodified("has storage format 99");
+    }
+
+    [Fact]
+    public void Store_leaves_a_database_with_an_unknown_column_family_unmodified()
+    {
+        _fixture.Open().Dispose();
+        using (var db = RocksDb.Open(new DbOptions(), _fixture.DataDirectory, new ColumnFamilies()))
+            db.Put("a", "b", db.CreateColumnFamily(new ColumnFamilyOptions(), "streams"));
+        AssertRefusedAndUnmodified("unknown column family 'streams'");
+    }
+
+    [Fact]
+    public void Store_leaves_a_database_with_a_newer_table_format_unmodified()
+    {
+        _fixture.Open().Dispose();
+        _fixture.Open().Dispose(); // Opening the store flushes the log.
+        var file = _fixture.Files("*.sst").Single();
+        var bytes = File.ReadAllBytes(file);
+        // A table file ends with its format version (4 bytes) and a magic number (8 bytes).
+        Assert.Equal(7, bytes[^12]);
+        bytes[^12] = 99;
+        File.WriteAllBytes(file, bytes);
+        AssertRefusedAndUnmodified("newer version of Firecloud");
     }
 
     [Fact]
@@ -153,6 +184,16 @@ public sealed class RocksRefusalTests : IDisposable
         AssertRefused(_fixture.Options, "not a Firecloud store");
         File.Delete(Path.Combine(_fixture.DataDirectory, "CURRENT"));
         AssertRefused(_fixture.Options, "no store");
+    }
+
+    private void AssertRefusedAndUnmodified(string expectedMessage)
+    {
+        var before = DescribeFiles();
+        var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrRecreate(_fixture.Options));
+        var doctorError = Assert.Throws<StoreRefusedException>(() => RocksDirectory.Inspect(_fixture.Options));
+        Assert.Contains(expectedMessage, error.Message, StringComparison.Ordinal);
+        Assert.Equal(error.Message, doctorError.Message);
+        Assert.Equal(before, DescribeFiles());
     }
 
     // Returns the path, modification time and hash of each file. The listing starts at the parent of the data directory, so that

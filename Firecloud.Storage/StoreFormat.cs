@@ -1,0 +1,80 @@
+using System.Globalization;
+using Firecloud.Protocol.Model;
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+/// <summary>Refuses a data directory of another storage format before anything can modify it or consider it corrupt.</summary>
+internal static class StoreFormat
+{
+    private const string MarkerPrefix = "format-";
+
+    /// <summary>
+    /// Gets the name of the empty file that states the format. Unlike the header, the name is readable if a later version has
+    /// changed the files of RocksDB, and it cannot be written partially.
+    /// </summary>
+    public static string MarkerFileName { get; } = $"{MarkerPrefix}{RocksLayout.Format}";
+
+    /// <summary>Checks the format without writing. Opening a database for writing would replace its log and manifest.</summary>
+    /// <exception cref="StoreRefusedException">The directory has another format.</exception>
+    public static void Check(RocksStoreOptions options)
+    {
+        var directory = options.DataDirectory;
+        CheckMarkers(directory);
+        if (!StoreDirectory.HasDatabase(directory))
+            return;
+        try
+        {
+            var tuning = RocksTuning.CreateOptions(options, createIfMissing: false);
+            using var db = RocksDb.OpenReadOnly(tuning, directory, false);
+            var key = RocksLayout.KeyOf(RocksTable.Header);
+            if (db.Get(key) is { } value)
+                Check(directory, RocksLayout.ReadHeader(RocksLayout.VerifyChecksum(key, value)).Format);
+            if (RocksDb.ListColumnFamilies(tuning, directory).FirstOrDefault(name => name != "default") is { } family)
+                throw RocksErrors.NewerDatabase($"The store in {directory}", $"unknown column family '{family}'");
+        }
+        catch (RocksDbException e) when (RocksErrors.IsNewerFormat(e.Message))
+        {
+            throw RocksErrors.FromOpenError(directory, e);
+        }
+        catch (Exception e) when (e is RocksDbException or MalformedBytesException)
+        {
+            // Ignore the error; the read-write open that follows reports any real problem. A read-only handle does not take the
+            // directory lock, so concurrent writes by another process can look like corruption.
+        }
+    }
+
+    /// <exception cref="StoreRefusedException">The directory has the marker file of another format.</exception>
+    public static void CheckMarkers(string directory)
+    {
+        try
+        {
+            foreach (var file in Directory.Exists(directory) ? Directory.GetFiles(directory, MarkerPrefix + "*") : [])
+            {
+                var number = Path.GetFileName(file.AsSpan())[MarkerPrefix.Length..];
+                if (ulong.TryParse(number, CultureInfo.InvariantCulture, out var format))
+                    Check(directory, format);
+            }
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new StoreRefusedException($"The data directory {directory} cannot be used: {e.Message}", e);
+        }
+    }
+
+    /// <exception cref="StoreRefusedException">The format is not supported.</exception>
+    public static void Check(string directory, ulong format)
+    {
+        if (format == RocksLayout.Format)
+            return;
+        var remedy =
+            format > RocksLayout.Format
+                ? "A newer version of Firecloud wrote the directory. Start this node with that version or a later one."
+                : "To keep the data, start the version of Firecloud that wrote the directory, run 'firecloud backup', and run "
+                    + "'firecloud restore' against a new cluster with empty data directories.";
+        throw new StoreRefusedException(
+            $"The data directory {directory} has storage format {format}, but this program supports only format "
+                + $"{RocksLayout.Format}. Nothing was changed. {remedy}"
+        );
+    }
+}
