@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Updates each package's PublicAPI.Unshipped.txt, which the build compares with the public API in the code.
-# Review the diff before you commit it, because every removed line is a breaking change.
+# With --ship, moves those entries to PublicAPI.Shipped.txt instead. The build fails if a shipped member is removed.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
-[[ $# == 0 ]] || fail "This script takes no arguments."
+[[ $# == 0 || "$*" == --ship ]] || fail "usage: scripts/api.sh [--ship]"
 require_sdk
 cd "$root"
 export LC_ALL=C
@@ -11,10 +11,15 @@ export LC_ALL=C
 # The projects are listed in dependency order, because a project builds only after its dependencies have built without errors.
 projects=(
     Firecloud.{Protocol,Transport,Storage,Actors,Client,Server}
-    integrations/Firecloud.{Extensions,Akka.Hosting,Testing}
+    integrations/Firecloud.{Extensions,Akka.Hosting,Akka.Discovery,Akka.Persistence,Testing}
 )
 for project in "${projects[@]}"; do
     file="$project/PublicAPI.Unshipped.txt"
+    if [[ $# == 1 ]]; then
+        LC_ALL=C sort -u -o "$project/PublicAPI.Shipped.txt" "$project/PublicAPI.Shipped.txt" "$file"
+        echo '#nullable enable' > "$file"
+        continue
+    fi
     diagnostics="$(dotnet build "$project" -v q --nologo < /dev/null | grep -E 'RS001[67]: Symbol ' | sort -u || true)"
     sed -nE "s/.*RS0016: Symbol '(.*)' is not part of .*/\1/p" <<< "$diagnostics" > "$file.added"
     sed -nE "s/.*RS0017: Symbol '(.*)' is part of .*/\1/p" <<< "$diagnostics" > "$file.removed"

@@ -1,0 +1,290 @@
+// Each directory in Fixtures has the files that one version wrote:
+//   node-0/store   the data directory of a single node, with a table file, a blob file and a write-ahead log to replay
+//   spare          the data directory and the assignment of a member that joined later, with the rows that a single node lacks
+//   keys.*         a backup and an export of the node
+using System.Reflection;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Spare;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Compatibility;
+
+/// <summary>Verifies that this build reads the data of every released version.</summary>
+public sealed class ReleasedDataTests : IDisposable
+{
+    private const int Shards = SampleData.Shards;
+
+    private static readonly string Fixtures = Path.Combine(Command.Root, "Firecloud.Tests", "Compatibility", "Fixtures");
+    private static readonly Configuration Members = new(
+        [new("192.0.2.1", 8808), new("192.0.2.2", 8808) { JoinedInEpoch = 2 }],
+        Make.Votes(2, 1),
+        Shards,
+        epoch: 3
+    );
+
+    private readonly WorkDirectory _work = new();
+
+    public static TheoryData<string> Versions => [.. GetVersions()];
+
+    private string BackupFile => Path.Combine(_work.Path, "keys.backup");
+
+    private string ExportFile => Path.Combine(_work.Path, "keys.jsonl");
+
+    private string AssignmentFile => SpareStore.DataDirectory + ".assignment";
+
+    private RocksStoreOptions NodeStore =>
+        new()
+        {
+            DataDirectory = Path.Combine(_work.Path, "node-0", "store"),
+            Member = 0,
+            Votes = [1],
+            Shards = Shards,
+            BlockCacheBytes = 1 << 20,
+            WriteBufferBytes = 1 << 20,
+            ReserveBytes = 3 << 20,
+        };
+
+    // The short journal makes the store write rows of the Leaf table.
+    private RocksStoreOptions SpareStore =>
+        NodeStore with
+        {
+            DataDirectory = Path.Combine(_work.Path, "spare", "store"),
+            Member = 1,
+            Votes = [2, 1],
+            LeafRows = 1,
+            LeavesPerRow = 1,
+        };
+
+    public void Dispose() => _work.Dispose();
+
+    [Theory, MemberData(nameof(Versions))]
+    public async Task Node_serves_a_released_data_directory(string version)
+    {
+        Load(version);
+        await using var node = await SampleData.StartAsync(_work.Path);
+        await node.VerifyAsync();
+        Assert.Equal(await node.ExecuteAsync("GET token"), await node.RenewLockAsync());
+    }
+
+    [Theory, MemberData(nameof(Versions))]
+    public async Task Node_restores_a_released_backup_but_refuses_a_newer_format(string version)
+    {
+        Load(version);
+        await using var node = await SampleData.StartAsync();
+        var (newerFile, newer) = (BackupFile + ".newer", await File.ReadAllBytesAsync(BackupFile));
+        newer[8] = 99;
+        await File.WriteAllBytesAsync(newerFile, newer);
+        var error = await Assert.ThrowsAsync<BackupFileException>(() => FirecloudBackup.RestoreAsync(node.Client, newerFile));
+        Assert.Contains("has format 99", error.Message, StringComparison.Ordinal);
+        Assert.Equal(newer, await File.ReadAllBytesAsync(newerFile));
+        Assert.Equal(0, await node.Client.CountAsync(KeyRange.All));
+
+        await FirecloudBackup.RestoreAsync(node.Client, BackupFile);
+        await node.VerifyAsync();
+        var token = await node.ExecuteAsync("FIRECLOUD.LOCK job successor 1000");
+        Assert.True(string.CompareOrdinal(token, await node.ExecuteAsync("GET token")) > 0);
+    }
+
+    [Theory, MemberData(nameof(Versions))]
+    public async Task Node_imports_a_released_export(string version)
+    {
+        Load(version);
+        await using var node = await SampleData.StartAsync();
+        await using var lines = File.OpenRead(ExportFile);
+        await FirecloudLines.ImportAsync(node.Client, lines);
+        await node.VerifyAsync();
+    }
+
+    [Theory, MemberData(nameof(Versions))]
+    public void Store_reads_the_released_state_of_a_member(string version)
+    {
+        Load(version);
+        using var store = new RocksRecordStore(SpareStore);
+        Assert.Equal((0xabcUL, 2u), (store.Identity.ClusterId, store.Identity.JoinedInEpoch));
+        Assert.Equal(5, store.CrashVector[1]);
+        Assert.Equal((Make.Ballot(6), Make.Version(1, 7)), (store.GetPromised(0), store.GetPurgeWatermark(0)));
+        Assert.Equal(Members.Members, store.Configuration!.Configuration.Members);
+        Assert.Equal((8u, 0xabcUL), (store.Configuration.Revision, store.Configuration.Configuration.Placement.Map.ClusterId));
+        Assert.Equal((new Key("dropped"), 1L), Assert.Single(store.GetGarbage([])));
+        Assert.Equal(Members.Members[1], Assignment.Decode(File.ReadAllBytes(AssignmentFile)).Address);
+    }
+
+    // Members of different versions compare these hashes, which depend on the shard, the leaf and the digest of each record.
+    [Theory, MemberData(nameof(Versions))]
+    public void Merkle_trees_of_released_records_are_unchanged(string version)
+    {
+        Load(version);
+        using var store = new RocksRecordStore(NodeStore);
+        using var rebuilt = new MemoryRecordStore(Shards, 1);
+        foreach (var row in store.GetRange(KeyInterval.All, false, int.MaxValue))
+            rebuilt.StoreRecord(row.Key.Shard(Shards), row.Key, row.Stored);
+        for (var shard = 0; shard < Shards; shard++)
+        {
+            for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
+                Assert.Equal(store.GetLeafHash(shard, leaf), rebuilt.GetLeafHash(shard, leaf));
+        }
+    }
+
+    [Fact]
+    public void Fixtures_contain_every_table_value_kind_and_record_field()
+    {
+        var (tables, records, saved) = (
+            new List<RocksTable>(),
+            new List<(Key Key, StoredRecord Stored)>(),
+            new List<BackupRecord>()
+        );
+        foreach (var version in GetVersions())
+        {
+            Load(version);
+            Assert.All(["*.sst", "*.blob", "*.log"], files =>
+                Assert.NotEmpty(Directory.GetFiles(NodeStore.DataDirectory, files))
+            );
+            foreach (var options in new[] { NodeStore, SpareStore })
+            {
+                using var directory = new RocksDirectory(options, isReadOnly: true);
+                tables.AddRange(directory.Scan([]).Select(row => (RocksTable)row.Key[0]));
+            }
+            using var store = new RocksRecordStore(NodeStore);
+            records.AddRange(store.GetRange(KeyInterval.All, false, int.MaxValue).Select(row => (row.Key, row.Stored)));
+            using var backup = new BackupReader(BackupFile);
+            saved.AddRange(backup.ReadRecords());
+        }
+
+        Assert.Empty(Enum.GetValues<RocksTable>().Except(tables));
+        Assert.Empty(Enum.GetValues<ValueKind>().Except(records.Select(row => row.Stored.Record.ValueKind)));
+        Assert.Empty(Enum.GetValues<ValueKind>().Except(saved.Select(record => record.ValueKind)));
+        Assert.Empty(GetUnusedFields([.. records.Select(row => row.Stored.Record)]));
+        Assert.Empty(GetUnusedFields(saved));
+        Assert.Contains(records, row => row.Stored.IsUnaccepted);
+        Assert.Contains(records, row => row.Stored.Record.IsTombstone);
+        Assert.Contains(records, row => PageKeys.Contains(row.Key.Span));
+        Assert.Contains(records, row => TransactionKeys.IsSlot(row.Key.Span) && CommitRecord.IsCommit(row.Stored.Record.Value));
+
+        static IEnumerable<string> GetUnusedFields<T>(List<T> values) =>
+            typeof(T)
+                .GetProperties(BindingFlags.Instance | BindingFlags.Public)
+                .Where(field => field.CanWrite && values.Select(value => field.GetValue(value)).Distinct().Count() < 2)
+                .Select(field => field.Name);
+    }
+
+    [Fact, Trait("Category", "Soak")]
+    public async Task Build_writes_a_fixture_that_it_can_serve()
+    {
+        await using (var writer = await SampleData.StartAsync(_work.Path))
+        {
+            await writer.WriteAsync();
+            await FirecloudBackup.BackupAsync(writer.Client, BackupFile);
+            await using var lines = File.Create(ExportFile);
+            await FirecloudLines.ExportAsync(writer.Client, lines);
+        }
+        using (var store = new RocksRecordStore(NodeStore))
+        {
+            AddTransientRecords(store);
+            await store.SyncAsync();
+            await WriteSpareAsync(Read(store, "tree:list"));
+        }
+        using var copy = new WorkDirectory();
+        Copy(_work.Path, copy.Path);
+        await using var node = await SampleData.StartAsync(copy.Path);
+        await node.VerifyAsync();
+        if (StableSurfaceTests.IsRelease && !GetVersions().Contains(NodeContext.ProgramVersion))
+            Copy(_work.Path, Path.Combine(Fixtures, NodeContext.ProgramVersion));
+    }
+
+    private static IEnumerable<string> GetVersions() => new DirectoryInfo(Fixtures).GetDirectories().Select(d => d.Name);
+
+    // Omits the files that hold no data. The diagnostic log also contains paths.
+    private static void Copy(string from, string to)
+    {
+        foreach (var file in Directory.GetFiles(from, "*", SearchOption.AllDirectories))
+        {
+            if (Path.GetFileName(file).Split('.', '-')[0] is "LOG" or "LOCK" or "OPTIONS" or DiskSpace.ReserveFileName)
+                continue;
+            var target = Path.Combine(to, Path.GetRelativePath(from, file));
+            Directory.CreateDirectory(Path.GetDirectoryName(target)!);
+            File.Copy(file, target);
+        }
+    }
+
+    private static Record Read(RocksRecordStore store, string key) => store.Get(new Key(key).Shard(Shards), new Key(key)).Record;
+
+    private static void Write(RocksRecordStore store, Key key, Record record, bool isUnaccepted = false) =>
+        store.StoreRecord(key.Shard(Shards), key, new StoredRecord(record, isUnaccepted));
+
+    // A running node has these records only briefly. They do not change the results of reads.
+    private static void AddTransientRecords(RocksRecordStore store)
+    {
+        Write(store, new Key("copied"), Read(store, "copied"), isUnaccepted: true);
+        var deleted = new Key("deleted");
+        Write(
+            store,
+            deleted,
+            new Record
+            {
+                Version = GetVersion(deleted, 0),
+                KeepsPrevious = true,
+                Previous = Read(store, "hash").Value,
+                PreviousKind = ValueKind.Hash,
+            }
+        );
+        AddTransaction(new Key("committed"), slotNumber: 1, isCommitted: true);
+        AddTransaction(new Key("aborted"), slotNumber: 2, isCommitted: false);
+
+        void AddTransaction(Key key, ulong slotNumber, bool isCommitted)
+        {
+            var id = new TransactionId(new UInt128((ulong)key.ShardHash << 32, slotNumber), Attempt: 1);
+            var (created, locked) = (GetVersion(key, slotNumber * 10), GetVersion(key, slotNumber * 10 + 1));
+            var commit = new CommitRecord(
+                1,
+                [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)],
+                null
+            );
+            Write(
+                store,
+                key,
+                new Record
+                {
+                    Version = locked,
+                    Modified = store.Get(key.Shard(Shards), key).Record.Modified,
+                    Value = Make.Bytes("old"),
+                    Lock = new TransactionLock(id, created, Priority: 1, TimeoutMs: 1) { Version = locked, WallMs = 1 },
+                }
+            );
+            var slot = isCommitted
+                ? new Record { Version = GetVersion(key, slotNumber * 10 + 2), Value = commit.Encode() }
+                : new Record { Version = created, Value = CommitRecord.Empty };
+            Write(store, TransactionKeys.ForSlot(id.Slot), slot);
+        }
+
+        RecordVersion GetVersion(Key key, ulong step) => new(store.GetPromised(key.Shard(Shards)), 1_000_000 + step);
+    }
+
+    private async Task WriteSpareAsync(Record rootWithoutPages)
+    {
+        var placement = new Placement(0, ClusterMap.Create(0xabc, 0, Members));
+        using var store = new RocksRecordStore(SpareStore);
+        store.Identity = store.Identity with { ClusterId = 0xabc, JoinedInEpoch = 2 };
+        store.CrashVector = store.CrashVector.WithIncarnation(1, 5);
+        store.SetPromised(0, Make.Ballot(6));
+        store.RaisePurgeWatermark(0, Make.Version(1, 7));
+        store.Configuration = new ConfigurationRecord(Members.WithPlacement(placement)) { Revision = 8 };
+        Write(store, new Key("tree:list"), rootWithoutPages);
+        Write(store, PageKeys.Create(new Key("dropped"), 1, 1), StoreFixture.Value(9, "page"));
+        await store.SyncAsync();
+        await File.WriteAllBytesAsync(AssignmentFile, new Assignment(placement, Slot: 1).Encode());
+    }
+
+    private void Load(string version)
+    {
+        Directory.Delete(_work.Path, recursive: true);
+        Copy(Path.Combine(Fixtures, version), _work.Path);
+    }
+}

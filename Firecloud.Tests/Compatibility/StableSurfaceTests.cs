@@ -1,0 +1,57 @@
+using System.Text.RegularExpressions;
+using Firecloud.Actors.Runtime;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+
+namespace Firecloud.Tests.Compatibility;
+
+/// <summary>Verifies the version number and the names that docs/reference/compatibility.md declares stable.</summary>
+public sealed class StableSurfaceTests
+{
+    /// <summary>Gets a value indicating whether the tests record the names and the data of the current version.</summary>
+    internal static bool IsRelease => Environment.GetEnvironmentVariable("FIRECLOUD_RELEASE") == "1";
+
+    [Fact]
+    public void Released_names_still_exist()
+    {
+        var path = Path.Combine(Command.Root, "Firecloud.Tests/Compatibility/stable-names.txt");
+        if (IsRelease)
+            File.WriteAllLines(path, File.ReadAllLines(path).Union(GetCurrentNames()).Order(StringComparer.Ordinal));
+        string[] missing = [.. File.ReadAllLines(path).Except(GetCurrentNames())];
+        Assert.True(missing is [], $"Only a new major version may remove these names:\n{string.Join('\n', missing)}");
+    }
+
+    [Theory]
+    [InlineData("README.md", @"This is version ([^,]+),")]
+    [InlineData("CHANGELOG.md", @"\A[^\n]*\n[^#]*## (\S+)")]
+    [InlineData("samples/console/console.csproj")]
+    [InlineData("samples/shop/shop.csproj")]
+    [InlineData("samples/web/web.csproj")]
+    public void File_names_the_version_of_the_build(string file, string pattern = @"""Firecloud\S+ Version=""([^""]+)") =>
+        Assert.Equal(NodeContext.ProgramVersion, Assert.Single(Find(Read(file), pattern, "$1").Distinct()));
+
+    // Other tests ensure that these pages match the code.
+    private static List<string> GetCurrentNames()
+    {
+        List<string> names =
+        [
+            .. Find(Read("docs/reference/metric-list.md"), @"^\| `(\w+)` \| (\w+)", "metric $1 $2"),
+            .. Find(Read("docs/reference/redis-commands.md"), @"^### (\S+)$", "redis $1"),
+            .. Find(Read("docs/operations/runbook.md"), @"(?<=^\| [^|]*)F\d{3}\b", "event $0"),
+        ];
+        var settings = Read("docs/reference/configuration.md").Split("## Advanced settings")[0];
+        foreach (var table in settings.Split("| Setting in `").Skip(1))
+            names.AddRange(Find(table, @"^\| `([^`]+)`", $"setting {table.Split('`')[0]}.$1"));
+        foreach (var section in Read("docs/reference/cli-commands.md").Split("\n## firecloud ").Skip(1))
+        {
+            var command = $"command {section.Split('\n')[0]}";
+            names.AddRange([command, .. Find(section, @"`(--[\w-]+)", $"{command} $1")]);
+        }
+        return names;
+    }
+
+    private static string Read(string file) => File.ReadAllText(Path.Combine(Command.Root, file)).ReplaceLineEndings("\n");
+
+    private static IEnumerable<string> Find(string text, string pattern, string result) =>
+        Regex.Matches(text, pattern, RegexOptions.Multiline).Select(match => match.Result(result));
+}
