@@ -1,0 +1,246 @@
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>The test behind scripts/upgrade-test.sh. Without that script, the old build is the current one.</summary>
+[Trait("Category", "Soak")]
+public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifetime
+{
+    private const int Accounts = 5;
+    private const int BatchSize = 20;
+    private const int WipedNode = 2;
+
+    private static readonly string NewBuild = Command.HostDll;
+    private static readonly string OldBuild = Environment.GetEnvironmentVariable("FIRECLOUD_DLL_BEFORE") ?? NewBuild;
+
+    private readonly int[] _respPorts = FreePorts.Tcp(4);
+    private readonly List<int> _acknowledgedBatches = [];
+    private ProcessCluster _cluster = null!;
+    private int _lastBatch;
+    private int _toolIncrements;
+    private int _transfers;
+    private int _lockHolders;
+    private string _lastToken = "";
+    private volatile bool _isStopping;
+
+    private IFirecloudClient Client => _cluster.Client.WithTimeout(TimeSpan.FromSeconds(15));
+
+    private string SecretFile => Path.Combine(_cluster.RootDirectory, "secret");
+
+    public Task InitializeAsync()
+    {
+        _cluster = ProcessCluster.Create(
+            new ProcessClusterOptions
+            {
+                OnDisk = true,
+                RespPorts = _respPorts,
+                ClientSecret = TestSecrets.Members,
+                Settings = $"firecloud.security {{ secrets = [\"{TestSecrets.Members}\"], anonymous-access = write }}",
+            }
+        );
+        return TestSecrets.WriteAsync(SecretFile, TestSecrets.Members);
+    }
+
+    public async Task DisposeAsync() => await _cluster.DisposeAsync();
+
+    [Fact]
+    public async Task Cluster_serves_correctly_during_a_rolling_upgrade_and_a_rollback()
+    {
+        for (var node = 0; node < _cluster.Count; node++)
+            _cluster.Start(node, OldBuild);
+        await UntilReadyAsync();
+        await using var held = await Client.LockAsync("held", new LockOptions { Lease = TimeSpan.FromSeconds(30) });
+        var strings = new CheckedLoad(_cluster.Addresses, keys: 200, Random.Shared.Next(), clients: 3, TestSecrets.Members)
+        {
+            ThinkTime = TimeSpan.FromMilliseconds(5),
+        };
+        Func<Task>[] steps = [TransferAsync, TransferAsync, LockAsync, LockAsync, AppendAsync];
+        var completed = new int[steps.Length];
+        Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
+
+        var result = await strings.RunAsync(async () =>
+        {
+            try
+            {
+                await CheckAsync("Started the old build");
+                await RollAsync(NewBuild, "Upgraded", otherBuild: OldBuild);
+                await RollAsync(OldBuild, "Rolled back", otherBuild: NewBuild);
+            }
+            finally
+            {
+                _isStopping = true;
+                await Task.WhenAll(workers);
+            }
+        });
+
+        Assert.Equal(0, result.Refused);
+        Assert.True(held.IsHeld);
+        await TransferAsync();
+        await CheckCollectionsAsync();
+        for (var node = 0; node < _cluster.Count; node++)
+            await _cluster.UntilAsync(node, status => status.Members.All(member => member.DifferingShards == 0));
+        output.WriteLine($"Strings: {result}");
+        output.WriteLine(
+            $"{_transfers} transfers, {completed[2] + completed[3]} locks, {completed[4] * BatchSize} elements per collection"
+        );
+
+        async Task RollAsync(string build, string verb, string otherBuild)
+        {
+            // The master is last, so that each build is once the master of nodes that run the other one.
+            for (var node = _cluster.Count - 1; node >= 0; node--)
+            {
+                Assert.Equal(0, (await _cluster.Node(node).TerminateAsync()).ExitCode);
+                await Poll.UntilOperationsAsync(strings, 50);
+                if (node == WipedNode && build == NewBuild)
+                    Directory.Delete(_cluster.GetDataDirectory(node), recursive: true);
+                _cluster.Start(node, build);
+                await UntilReadyAsync();
+                await CheckAsync($"{verb} node {node}");
+            }
+            var file = Path.Combine(_cluster.RootDirectory, $"{verb}.backup");
+            await RunToolAsync(otherBuild, "status", "--timeout", "30000");
+            // The compatibility promise starts with 1.0, and earlier builds have another backup protocol.
+            var isPromised = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
+            await RunToolAsync(isPromised ? otherBuild : build, "backup", file, "--timeout", "30000");
+            await RunToolAsync(NewBuild, "backup", "verify", file);
+        }
+
+        async Task CheckAsync(string stage)
+        {
+            var targets = Array.ConvertAll(completed, count => count + 5);
+            foreach (var tool in new[] { OldBuild, NewBuild })
+                Assert.Equal($"{++_toolIncrements}", await RunToolAsync(tool, "incr", "tools", "--timeout", "30000"));
+            await Poll.UntilOperationsAsync(strings, 100);
+            await Poll.UntilAsync(
+                () => workers.Any(worker => worker.IsFaulted) || completed.Zip(targets).All(pair => pair.First >= pair.Second),
+                $"{stage}, and the load has stalled."
+            );
+            await Task.WhenAll(workers.Where(worker => worker.IsFaulted));
+            Assert.Null(await Client.TryLockAsync("held"));
+            var statuses = await Task.WhenAll(_cluster.RunningNodes.Select(_cluster.StatusAsync));
+            foreach (var status in statuses)
+            {
+                Assert.Equal((0L, 0L), (status.Counters["divergent"], status.Counters["badFrames"]));
+                Assert.Empty(status.Store!.MovedAsideDirectories);
+            }
+            output.WriteLine($"{stage}: {string.Join(", ", statuses.Select(status => status.Version))}");
+        }
+
+        async Task RepeatAsync(int worker)
+        {
+            for (; !_isStopping; await Task.Delay(50))
+            {
+                try
+                {
+                    await steps[worker]();
+                    Interlocked.Increment(ref completed[worker]);
+                }
+                catch (Exception e) when (e is FirecloudException or IOException or System.Net.Sockets.SocketException)
+                {
+                    // A restart interrupts requests. CheckAsync requires each worker to succeed again.
+                }
+            }
+        }
+    }
+
+    private static long ToNumber(Entry? entry) => long.Parse(entry?.Text ?? "0", CultureInfo.InvariantCulture);
+
+    private static string[] GetElements(int batch) =>
+        [.. Enumerable.Range(0, BatchSize).Select(i => $"{batch:D6}.{i:D2}".PadRight(200, '.'))];
+
+    private async Task UntilReadyAsync()
+    {
+        var ready = _cluster.UntilReadyAsync();
+        do
+        {
+            await Task.WhenAny(ready, Task.Delay(100));
+            var error = Array.Find(_cluster.Logs.Split('\n'), line =>
+                line.Contains("supports protocol version", StringComparison.Ordinal)
+                || line.Contains("has storage format", StringComparison.Ordinal)
+            );
+            Assert.True(error is null, $"The builds are incompatible: {error}");
+        } while (!ready.IsCompleted);
+        await ready;
+    }
+
+    private async Task<string> RunToolAsync(string build, params string[] arguments)
+    {
+        var command = Command.Dotnet(build, arguments);
+        command.Environment["FIRECLOUD_NODES"] = string.Join(' ', _cluster.Addresses);
+        command.Environment["FIRECLOUD_SECRET_FILE"] = SecretFile;
+        var result = await Command.RunAsync(command);
+        Assert.True(result.ExitCode == 0, $"'{arguments[0]}' failed with {build}: {result}");
+        return result.Output.Trim();
+    }
+
+    private async Task TransferAsync()
+    {
+        var from = Random.Shared.Next(Accounts);
+        (string Key, int Change)[] changes = [($"account{from}", -7), ($"account{(from + 1) % Accounts}", 7), ("transfers", 1)];
+        await Client.TransactAsync(async transaction =>
+        {
+            foreach (var (key, change) in changes)
+                transaction.Put(key, $"{ToNumber(await transaction.GetAsync(key)) + change}");
+        });
+        var acknowledged = Interlocked.Increment(ref _transfers);
+        var entries = await Client.SnapshotAsync(Enumerable.Range(0, Accounts).Select(i => $"account{i}").Append("transfers"));
+        Assert.Equal(0, entries.Take(Accounts).Sum(ToNumber));
+        Assert.True(ToNumber(entries[Accounts]) >= acknowledged, "An acknowledged transfer was lost.");
+    }
+
+    private async Task LockAsync()
+    {
+        await using var acquired = await Client.LockAsync("contended", new LockOptions { Wait = TimeSpan.FromSeconds(30) });
+        Assert.Equal(1, Interlocked.Increment(ref _lockHolders));
+        Assert.True(string.CompareOrdinal(acquired.FencingToken, _lastToken) > 0, "A fencing token did not increase.");
+        _lastToken = acquired.FencingToken;
+        await Task.Delay(20);
+        Interlocked.Decrement(ref _lockHolders);
+    }
+
+    // The nodes take turns, so each build edits trees that the other one has written.
+    private async Task AppendAsync()
+    {
+        var batch = ++_lastBatch;
+        var elements = GetElements(batch);
+        await using var redis = await RespTestClient.ConnectAsync(_respPorts[batch % _respPorts.Length]);
+        var responses = await redis.PipelineAsync(
+            ["MULTI"],
+            ["RPUSH", "list", .. elements],
+            ["SADD", "set", .. elements],
+            ["HSET", "hash", .. elements.SelectMany(element => new[] { element, "1" })],
+            ["ZADD", "sorted", .. elements.SelectMany(element => new[] { "1", element })],
+            ["EXEC"]
+        );
+        if (!responses[^1].StartsWith('['))
+            throw new IOException(responses[^1]);
+        Assert.EndsWith($", :{BatchSize}, :{BatchSize}, :{BatchSize}]", responses[^1], StringComparison.Ordinal);
+        _acknowledgedBatches.Add(batch);
+    }
+
+    private async Task CheckCollectionsAsync()
+    {
+        var list = await ReadAsync("LRANGE", "list", "0", "-1");
+        int[] batches = [.. list.Select(element => int.Parse(element.AsSpan(0, 6), CultureInfo.InvariantCulture)).Distinct()];
+        Assert.Equal(batches.SelectMany(GetElements), list);
+        Assert.Equal(_acknowledgedBatches, batches.Where(_acknowledgedBatches.Contains));
+        string[][] reads =
+        [
+            ["SMEMBERS", "set"],
+            ["HKEYS", "hash"],
+            ["ZRANGE", "sorted", "0", "-1"],
+        ];
+        foreach (var read in reads)
+            Assert.Equal(list.Order(StringComparer.Ordinal), (await ReadAsync(read)).Order(StringComparer.Ordinal));
+
+        async Task<string[]> ReadAsync(params string[] command) =>
+            [.. (await RespClient.ExecuteOnceAsync(_respPorts[0], command)).Items.Select(item => item.Text)];
+    }
+}

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Usage: upgrade-test.sh COMMIT
+# Starts a cluster with the build of COMMIT, upgrades one node at a time to the working tree under checked load, and rolls back.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+[[ $# == 1 && "$1" != -* ]] || fail "usage: scripts/upgrade-test.sh COMMIT"
+require_sdk
+print_line "Preparing the builds of $1 and of the working tree..."
+older="$(build_of_commit "$1")"
+ensure_build
+FIRECLOUD_DLL="$dll" FIRECLOUD_DLL_BEFORE="$older/Firecloud.Host.dll" \
+    dotnet test "$root/Firecloud.IntegrationTests" -c Release -v q --nologo --tl:off -p:RunAnalyzers=false \
+    --filter RollingUpgradeTests --logger 'console;verbosity=detailed' -- RunConfiguration.TreatNoTestsAsError=true < /dev/null \
+    || fail "The upgrade from $1 or the rollback failed. See the error message above."
+print_line "The upgrade from $1 and the rollback passed."
