@@ -1,3 +1,5 @@
+- name: Compatibility
+  href: compatibility.md
 - name: Command line
   href: cli.md
 - name: Commands and options
