@@ -10,7 +10,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>The test behind scripts/upgrade-test.sh. Without that script, the old build is the current one.</summary>
-[Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private const int Accounts = 5;
@@ -108,7 +108,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
             await RunToolAsync(otherBuild, "status", "--timeout", "30000");
             // The compatibility promise starts with 1.0, and earlier builds have another backup protocol.
             var isPromised = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
-            await RunToolAsync(isPromised ? otherBuild : build, "backup", file, "--timeout", "30000");
+            await RunToolAsync(isPromised ? otherBuild : build, "backup", file);
             await RunToolAsync(NewBuild, "backup", "verify", file);
         }
 
