@@ -8,7 +8,7 @@ namespace Firecloud.Storage;
 /// </summary>
 internal static class RocksErrors
 {
-    // The texts of Unix and of Windows.
+    // RocksDB passes on the error messages of the operating system, which differ between Unix and Windows.
     private static readonly string[] AccessErrors = ["Permission denied", "Access is denied", "used by another process"];
     private static readonly string[] LockErrors = ["lock hold by", "While lock file", "Failed to create lock file"];
 

@@ -26,7 +26,7 @@ internal static class RocksTuning
     // Small files let the garbage collection proceed in small steps, which matters on a nearly full disk.
     public const int BlobFileBytes = 32 << 20;
 
-    // The default changes with RocksDB, so an update of the package would otherwise prevent a rollback.
+    // The version is pinned, because a RocksDB update could raise the default and thereby prevent a rollback.
     private const int TableFormatVersion = 7;
 
     private const long RefillMicroseconds = 100_000;

@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests;
 
-/// <summary>Checks the rules for macOS and Windows whose violation has no effect on Linux.</summary>
+/// <summary>Detects portability problems that would cause failures only on macOS or Windows.</summary>
 public sealed class PortabilityTests
 {
     // A line may use a program that macOS lacks if its script checks for that program with "command -v".

@@ -66,8 +66,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private long? _postponedSinceMs;
     private bool _hasPostponedSinceFullScan;
 
-    // The shard of the latest postponement, until its backup is found to have ended. The age of the postponed work is then no
-    // longer reported, but it is kept in case the next backup starts before the work is done.
+    // The shard whose backup last postponed garbage collection, or null after that backup. The age of the postponed work is
+    // then no longer reported, but it is kept in case the next backup starts before the work is done.
     private int? _backupShard;
     private bool _hasBackupEnded;
 

@@ -72,12 +72,12 @@ internal sealed class SettingsReloader : IDisposable
         return new Registration(this, step);
     }
 
-    /// <summary>Reloads from the source from which the node has just started, and uses it for all later reloads.</summary>
+    /// <summary>Reloads the settings from the node's startup source, and uses that source for all later reloads.</summary>
     public void Follow(ConfigSource source)
     {
         lock (_lock)
         {
-            // The running configuration has derived settings and the assignment of a spare, which would look like changes.
+            // Reset the baseline, because derived settings and a spare's assignment would otherwise be reported as changes.
             (_startupValues, _followsSource) = (null, true);
             Reload(source);
         }
@@ -169,7 +169,7 @@ internal sealed class SettingsReloader : IDisposable
         }
     }
 
-    // Returns the settings that a reload does not apply. An application that embeds a node owns the settings of Akka.
+    // Returns the settings that need a restart. An embedded node omits the Akka settings, which belong to the application.
     private Dictionary<string, string> GetStartupValues(Config config)
     {
         var values = new Dictionary<string, string>();
@@ -188,7 +188,7 @@ internal sealed class SettingsReloader : IDisposable
         }
         catch (ConfigurationException)
         {
-            // An unusable file counts as a change, but must not prevent the revocation of a client.
+            // An invalid secret file counts as a change. The reload continues, so that clients can still be revoked.
         }
         return values;
     }

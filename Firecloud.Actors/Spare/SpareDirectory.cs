@@ -25,7 +25,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
     {
         if (!storage.IsOnDisk)
             return null;
-        // The assignment of a newer version must not be reported as corrupt.
+        // Check the format first, so that an assignment file from a newer version is not reported as corrupt.
         StoreFormat.CheckMarkers(storage.DataDirectory);
         try
         {

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Divides the elements of a tree into chunks. Equal collections have equal chunks, whatever their pages.</summary>
+/// <summary>Splits a large collection into chunks whose boundaries do not depend on its page layout.</summary>
 /// <param name="root">The record of the root.</param>
 /// <param name="total">The number of elements that will be added.</param>
 internal sealed class Chunks(BackupRecord root, long total)

@@ -17,7 +17,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     private readonly Spool _extraKeys = new();
     private readonly long[] _counts = new long[Enum.GetValues<KeyStatus>().Length];
 
-    // The positions of the keys to write, or null without a comparison.
+    // One bit per source key, which is set if the key must be written. Null if no comparison has run.
     private BitArray? _selected;
     private uint _highestEpoch;
     private long _totalBytes;

@@ -13,7 +13,7 @@ namespace Firecloud.Client;
 /// </param>
 public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 {
-    /// <summary>Gets the bytes of a string.</summary>
+    /// <summary>Gets the bytes of a string value.</summary>
     /// <exception cref="InvalidOperationException">The value is a collection.</exception>
     public ReadOnlyMemory<byte> Value
     {
@@ -48,7 +48,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// </summary>
     public bool IsSummary => ValueKinds.IsTree(ValueKind);
 
-    /// <summary>Gets a string decoded as UTF-8 text.</summary>
+    /// <summary>Gets the string value, decoded as UTF-8.</summary>
     /// <exception cref="InvalidOperationException">The value is a collection.</exception>
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
@@ -121,7 +121,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
 {
-    /// <summary>Gets the string before the write, or null if the key did not exist or the value is not known.</summary>
+    /// <summary>Gets the previous string value, or null if the key did not exist or the value is unknown.</summary>
     /// <exception cref="InvalidOperationException">The value was a collection. Use <see cref="PreviousElements"/>.</exception>
     public StoreValue? PreviousValue
     {
@@ -134,10 +134,10 @@ public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousVal
         init;
     } = PreviousValue;
 
-    /// <summary>Gets the data type of the previous value, which is a string if there was none.</summary>
+    /// <summary>Gets the type of the previous value, or <see cref="EntryType.String"/> if there was none.</summary>
     public EntryType PreviousType { get; init; }
 
-    /// <summary>Gets the elements before the write, or null unless the previous value was a collection.</summary>
+    /// <summary>Gets the elements of the previous value, or null if that value was not a collection.</summary>
     public IReadOnlyList<CollectionElement>? PreviousElements
     {
         get => field ??= PreviousMembers?.Select(member => CollectionElement.From((ValueKind)PreviousType, member)).ToArray();
@@ -146,7 +146,7 @@ public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousVal
 
     internal IReadOnlyList<CollectionMember>? PreviousMembers { get; init; }
 
-    // The generated method would throw for a collection.
+    // The compiler-generated method reads PreviousValue, which throws for a collection.
     private bool PrintMembers(StringBuilder builder)
     {
         builder.Append(PreviousType == EntryType.String ? $"PreviousValue = {PreviousValue}" : $"PreviousType = {PreviousType}");

@@ -24,7 +24,7 @@ internal static class JsonContracts
         typeof(IImmutableStack<>),
     ];
 
-    /// <summary>Makes a contract read the properties that it writes, or reject the values that it cannot preserve.</summary>
+    /// <summary>Modifies a JSON contract so that values either round-trip without loss or are rejected.</summary>
     /// <param name="type">The contract.</param>
     /// <param name="hasAllMetadata">False if reflection may omit private fields and the members of derived types.</param>
     public static void PreventDataLoss(JsonTypeInfo type, bool hasAllMetadata)
@@ -40,7 +40,7 @@ internal static class JsonContracts
             type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType(), hasAllMetadata);
     }
 
-    // Returns a private field that can hold data, and is not named after a property that is read back or ignored.
+    // Finds a private field whose data would be lost, because no deserialized or ignored property has a matching name.
     private static string? FindHiddenField(JsonTypeInfo type, Type? declaring) =>
         declaring is null
             ? null
@@ -105,7 +105,7 @@ internal static class JsonContracts
         )
             return $"The field {omitted.Name} is not stored. Make it a property, mark it with [JsonInclude] or [JsonIgnore], "
                 + "or set IncludeFields in the serializer options.";
-        // Metadata cannot distinguish a computed property from one that exposes a private field, so the application must.
+        // A computed property may expose a private field. Metadata cannot show this, so the application must annotate the type.
         if (type.Properties.FirstOrDefault(property => IsDiscarded(type, property)) is not { } discarded)
             return null;
         var unreadable = $"The property {GetMemberName(discarded)} cannot be read back";

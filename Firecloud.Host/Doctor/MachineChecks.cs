@@ -45,7 +45,8 @@ internal static class MachineChecks
         return (findings, isRunning);
     }
 
-    // A spare without a cell holds only its HTTP port. The probe sends no credentials, so it need not trust the certificate.
+    // An unassigned spare node listens only on its HTTP port. Skipping certificate validation is safe, because the probe sends no
+    // credentials.
     private static async Task<bool> IsWaitingSpareAsync(NodeSettings settings)
     {
         if (settings is not { Join: not null, Http: { } listen })

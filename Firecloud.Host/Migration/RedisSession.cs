@@ -55,7 +55,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         HasFieldExpiry = await HasCommandAsync("HPTTL");
     }
 
-    /// <summary>Verifies that the server has all keys and has not been replaced, and returns the fields of INFO.</summary>
+    /// <summary>Verifies that the server is a standalone primary and has not restarted, and returns its INFO fields.</summary>
     public async Task<Dictionary<string, string>> CheckServerAsync()
     {
         Dictionary<string, string> info = [];
@@ -70,7 +70,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             );
         if (info.GetValueOrDefault("role") != "master")
             throw CreateError("The server is a replica or a sentinel, so it may lack writes. Specify the primary.");
-        // The library reconnects automatically, but a cursor of SCAN would skip keys in another process.
+        // The library reconnects automatically, but a SCAN cursor from before a server restart could skip keys.
         var runId = info.GetValueOrDefault("run_id");
         return (_runId ??= runId) == runId ? info : throw CreateError("The server has restarted. Run the command again.");
     }

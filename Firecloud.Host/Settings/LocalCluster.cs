@@ -6,7 +6,7 @@ using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 
-/// <summary>The cluster on the loopback interface that the embedded files of the hocon directory define.</summary>
+/// <summary>The development cluster on the loopback interface, as defined by the embedded HOCON files.</summary>
 /// <param name="portOffset">The number that is added to every port.</param>
 internal sealed class LocalCluster(int portOffset = 0)
 {
@@ -46,7 +46,7 @@ internal sealed class LocalCluster(int portOffset = 0)
             .Select(address => $"UDP {address}")
             .Concat(RespAddresses.Concat(HttpAddresses).Where(a => !CanBind(a, SocketType.Stream)).Select(a => $"TCP {a}"));
 
-    /// <summary>Returns the cluster at a higher offset whose ports are all free, or null if none is nearby.</summary>
+    /// <summary>Returns a cluster with a higher port offset whose ports are all free, or null if none is found.</summary>
     public LocalCluster? FindAlternative()
     {
         for (

@@ -4,7 +4,7 @@ using Microsoft.Extensions.Hosting;
 namespace Firecloud.Host.Startup;
 
 /// <summary>Reloads the credentials on SIGHUP, and stops the node's host on the other termination signals.</summary>
-/// <remarks>SIGHUP stops the local cluster, and any node on Windows, because their terminal has closed.</remarks>
+/// <remarks>For the dev command and on Windows, SIGHUP means that the terminal has closed, so it stops the host.</remarks>
 internal sealed class SignalLifetime : IHostLifetime, IDisposable
 {
     private readonly ShutdownSignals _signals;

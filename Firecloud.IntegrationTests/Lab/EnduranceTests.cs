@@ -44,7 +44,7 @@ public class EnduranceTests
     [InlineData(null, 9, false)]
     [InlineData("v", 13, false)]
     [InlineData("other", 9, false)]
-    public void Session_must_keep_its_value_exactly_until_it_expires(string? value, int second, bool isValid) =>
+    public void Session_must_have_its_value_only_until_it_expires(string? value, int second, bool isValid) =>
         Assert.Equal(
             isValid,
             new Session("k", "v", TimeSpan.FromSeconds(10), At(0), At(2)).CheckRead(value, At(second), At(second)) is null
@@ -118,7 +118,7 @@ public class EnduranceTests
     }
 
     [Fact]
-    public void Series_levels_off_after_a_warm_up_and_despite_spikes_but_not_with_a_leak_or_without_samples()
+    public void Leak_check_tolerates_warm_up_and_spikes_but_rejects_steady_growth_and_missing_samples()
     {
         Assert.True(LevelsOff(90, time => time % 7 == 0 ? 100 * time : Math.Min(300, 10 * time)));
         Assert.False(LevelsOff(90, time => 300 + 2 * time));
@@ -135,7 +135,7 @@ public class EnduranceTests
     }
 
     [Fact]
-    public void Plan_has_every_kind_of_fault_and_does_not_restart_the_judged_nodes()
+    public void Fault_plan_has_every_kind_of_fault_and_no_restart_that_would_hide_a_leak()
     {
         var duration = TimeSpan.FromMinutes(90);
         var plan = FaultInjector.Plan(1, duration).ToList();

@@ -17,7 +17,7 @@ public sealed class DevCommandTests
     private readonly LocalCluster _cluster = new LocalCluster(Random.Shared.Next(150)).FindAlternative()!;
 
     [Fact]
-    public async Task Dev_serves_from_memory_explains_its_busy_ports_and_stops_on_a_signal()
+    public async Task Dev_serves_from_memory_reports_port_conflicts_and_stops_on_a_signal()
     {
         await using var dev = ServerProcess.Start(Dev());
         await WaitUntilReadyAsync(dev);

@@ -109,7 +109,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
 
         await using (var killed = ServerProcess.StartHost("import", url, "--node", _address))
         {
-            // About a third of the keys have arrived when 40 of these 111 have.
+            // Use the 111 keys with this prefix as a sample, and wait until about a third of them have been imported.
             for (var clock = Stopwatch.StartNew(); await cluster.Client.KeysAsync(KeyRange.Prefix("k:7777")).CountAsync() < 40; )
             {
                 Assert.True(killed.IsRunning, killed.LogTail);

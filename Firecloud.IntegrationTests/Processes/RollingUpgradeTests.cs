@@ -93,7 +93,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
 
         async Task RollAsync(string build, string verb, string otherBuild)
         {
-            // The master is last, so that each build is once the master of nodes that run the other one.
+            // Restart the master last, so that the test covers an old master with new members and the reverse.
             for (var node = _cluster.Count - 1; node >= 0; node--)
             {
                 Assert.Equal(0, (await _cluster.Node(node).TerminateAsync()).ExitCode);
@@ -205,7 +205,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         Interlocked.Decrement(ref _lockHolders);
     }
 
-    // The nodes take turns, so each build edits trees that the other one has written.
+    // Rotates through the nodes, so that each build modifies collections that the other build has written.
     private async Task AppendAsync()
     {
         var batch = ++_lastBatch;

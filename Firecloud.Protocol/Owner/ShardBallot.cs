@@ -22,11 +22,11 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
     /// </summary>
     public bool AllowsBlindWrites => context.NowMs >= _blindWritesAllowedAtMs;
 
-    /// <summary>
-    /// Returns true if a ballot dates from before the shard moved to this cell. Every ballot of this cell is higher, so the round
-    /// of such a ballot is irrelevant. It must be ignored, because this cell cannot verify it. The same applies to a ballot from
-    /// before the cell lost state, but never to one of the current epoch, which in an empty cell is below the listed incarnation.
-    /// </summary>
+    /// <summary>Returns true if a ballot predates the shard's move to this cell or this cell's last loss of state.</summary>
+    /// <remarks>
+    /// The round of such a ballot must be ignored, because this cell cannot verify it. That is safe, because this cell's ballots
+    /// are all higher. The current epoch never counts as predating a loss, although an empty cell's incarnation exceeds it.
+    /// </remarks>
     public bool IsFromEarlierCell(Ballot ballot) =>
         ballot.Epoch < context.Configuration.Placement.GetArrivalEpoch(shard)
         || (!ballot.IsNone && ballot.Epoch < Math.Min(context.Configuration.Placement.Incarnation, context.Configuration.Epoch));

@@ -166,8 +166,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return context.Rules.Groups.HasChanged(watched, entry.Read, entry.HasChanges);
     }
 
-    /// <summary>Returns the committed version of a key if the given evaluation was the last to write it, or null.</summary>
-    /// <remarks>A deleted key has the version none, because its tombstone receives a version only when it is unlocked.</remarks>
+    /// <summary>Returns the committed version of a key if the given command was its last writer, or null.</summary>
+    /// <remarks>Returns None for a deleted key, because its tombstone receives a version only when it is unlocked.</remarks>
     public RecordVersion? GetVersionWrittenBy(int commandNumber, Key key) =>
         !_entries.TryGetValue(key, out var entry) || entry.LastWriter != commandNumber || !entry.HasChanges ? null
         : entry.Changes.Current.Value is null ? RecordVersion.None

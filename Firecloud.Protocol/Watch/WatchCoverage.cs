@@ -117,8 +117,8 @@ internal sealed class WatchCoverage
         HasStarted && _rules.Watches.MayReport(cell == GetCell(_read.Map, key), cell == GetCell(_map, key));
 
     /// <summary>
-    /// Returns false if a cell has reported a move that the map does not show yet. A read of one of its keys could then wait for
-    /// an unavailable cell, so the watcher leaves the key to the next full read.
+    /// Returns whether the watcher may read a changed key from a cell. Returns false if the cell has reported a shard move that
+    /// the cluster map lacks, because the read could block on an unavailable cell. The next full read then covers the key.
     /// </summary>
     public bool MayRead(int cell) => IsConfirmed(cell) || _reported[cell] == _read.Fingerprints.GetValueOrDefault(cell);
 

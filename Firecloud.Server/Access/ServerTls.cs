@@ -105,7 +105,7 @@ internal sealed class ServerTls : IDisposable
             var certificate = X509Certificate2.CreateFromPem(chain[0].ExportCertificatePem(), TlsFiles.Decode(key));
             if (!Platform.UsesLinuxApis)
             {
-                // The TLS library of Windows cannot use a key that exists only in this process. An import stores the key.
+                // TLS on Windows cannot use an ephemeral private key. Reimporting the certificate persists the key.
                 using var ephemeral = certificate;
                 certificate = X509CertificateLoader.LoadPkcs12(ephemeral.Export(X509ContentType.Pkcs12), password: null);
             }

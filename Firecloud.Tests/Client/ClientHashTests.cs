@@ -103,7 +103,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Hash_cannot_be_put_as_a_string_and_is_returned_exactly_when_it_is_deleted()
+    public async Task Hash_has_no_string_value_and_GetAndDelete_returns_its_binary_fields_intact()
     {
         byte[] binary = [255];
         await _client.HashSetAsync(_key, "a", binary);

@@ -246,7 +246,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     [InlineData("return { 1; redis.pcall(ARGV[1], 'c', 1) }", true)]
     [InlineData("local call = redis.call", true)]
     [InlineData("return _G['redis'].call('PUBLISH', 'c', 1)", true)]
-    public void Script_needs_the_receiver_count_unless_it_certainly_discards_it(string text, bool expected) =>
+    public void Script_needs_the_receiver_count_if_it_may_use_the_PUBLISH_result(string text, bool expected) =>
         Assert.Equal(expected, Script.Translate(Make.Bytes(text)).MayUseReceiverCount);
 
     [Fact]

@@ -5,7 +5,7 @@ namespace Firecloud.Transport.Runtime;
 /// <summary>Selects between the code for Linux and the portable code that macOS and Windows run.</summary>
 internal static class Platform
 {
-    /// <summary>The environment variable whose value 1 selects the portable code on Linux, so that tests can run it.</summary>
+    /// <summary>The environment variable that tests set to 1 to run the portable code on Linux.</summary>
     public const string PortableVariable = "FIRECLOUD_PORTABLE";
 
     /// <summary>Gets a value indicating whether the process may use the interfaces that only Linux has.</summary>

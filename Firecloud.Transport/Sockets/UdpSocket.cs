@@ -100,7 +100,7 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Formats the kernel setting that allows a receive buffer. The limit of macOS includes overhead.</summary>
+    /// <summary>Formats the kernel setting for a receive buffer of the given size. The macOS limit includes overhead.</summary>
     public static string FormatBufferLimit(int bytes) =>
         OperatingSystem.IsMacOS() ? $"kern.ipc.maxsockbuf={2L * bytes}" : $"net.core.rmem_max={bytes}";
 

@@ -46,7 +46,7 @@ internal static class DevCommand
         Description = "Print the complete log of the nodes.",
     };
 
-    // The command line determines these settings, so a file must not appear to change them.
+    // These settings come from the command line, so a configuration file that sets them is rejected.
     private static readonly string[] FixedSettings =
     [
         "node",
@@ -165,7 +165,7 @@ internal static class DevCommand
             """;
     }
 
-    // Prints the description when every node serves. The host starts this service after the nodes, and stops it before them.
+    // Prints the cluster's description once all nodes are ready. This service starts after the nodes and stops before them.
     private sealed class ReadinessService(List<NodeService> nodes, string description) : BackgroundService
     {
         private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(50);

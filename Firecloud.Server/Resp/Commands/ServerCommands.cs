@@ -93,7 +93,7 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
-        // The counters of both cells include the keys that a move has already copied.
+        // During a shard move, the source and the target cell both count the keys that have been copied.
         var isMoving =
             call.Server.Node.Cells.Placement is { HasOtherCells: true } placement
             && placement.Map.Shards.Any(shard => shard.Source is not null);

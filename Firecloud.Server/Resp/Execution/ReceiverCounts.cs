@@ -8,8 +8,8 @@ using Firecloud.Server.Resp.Scripts;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Queries all nodes for the result of PUBLISH in a script, which needs it before the message is sent. The scripts of one
-/// transaction share the counts, because they belong to one user and were all received before the first query.
+/// Counts a channel's subscribers on all nodes, because PUBLISH in a script returns before its message is sent. The scripts of
+/// one transaction can share the counts, because they belong to one user and were all received before the first query.
 /// </summary>
 internal sealed class ReceiverCounts
 {

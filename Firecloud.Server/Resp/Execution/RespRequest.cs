@@ -22,7 +22,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     /// <summary>True if the operation completed and was applied.</summary>
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
 
-    /// <summary>True if the operation has replaced or deleted the whole value, independently of other results.</summary>
+    /// <summary>True if the operation replaced or deleted the whole value, and was not derived from an earlier result.</summary>
     public bool ReplacesValue =>
         CreateOperation is null && Applied && Operation is { Kind: OperationKind.Put } or { DeletesKey: true };
 

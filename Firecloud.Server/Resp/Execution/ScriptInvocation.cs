@@ -14,7 +14,7 @@ internal sealed class ScriptInvocation : StoreCommand
 {
     private const int FirstKeyIndex = 3;
 
-    // Further denials are audited immediately, because the memory of the deferred ones is not charged to the client.
+    // Deferred denials do not count toward the client's memory limit, so denials beyond this size are audited immediately.
     private const int MaxDeferredDenialBytes = 8 * 1024;
 
     private readonly int _keyCount;
@@ -101,14 +101,14 @@ internal sealed class ScriptInvocation : StoreCommand
 
     /// <summary>Audits a command of the script if the user may not run it, because the script can hide the error.</summary>
     /// <param name="command">The command.</param>
-    /// <param name="isSpeculative">True if the run has guessed a key, so that it may be discarded.</param>
+    /// <param name="isSpeculative">True if the run has guessed the value of a key and may therefore be discarded.</param>
     public void AuditIfDenied(CommandCall command, bool isSpeculative)
     {
         if (Call.Server.Audit.Kind != AuditKind.Off && CommandAudit.IsDenial(CommandRules.GetRejectionReason(command)))
             (_denials ??= new Denials(Call)).Add(command.Spec.Name, CommandAudit.GetArguments(command), isSpeculative);
     }
 
-    /// <summary>Audits the speculative denials of the last run.</summary>
+    /// <summary>Writes the permission denials that the script's last run deferred to the audit log.</summary>
     public void AuditDeferredDenials() => _denials?.LogDeferred();
 
     /// <inheritdoc/>
@@ -144,7 +144,7 @@ internal sealed class ScriptInvocation : StoreCommand
     // The audit log must not record an error response as a refusal, because the writes of the script have been committed.
     private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun.Response, firstError: null);
 
-    // The class is thread-safe, because a connection that ends audits a script that may still be running.
+    // This class is thread-safe, because a closing connection logs the denials while the script may still be running.
     private sealed class Denials(CommandCall call)
     {
         private readonly Lock _lock = new();

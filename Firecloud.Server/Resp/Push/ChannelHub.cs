@@ -25,7 +25,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private const int MaxIndexedPrefixBytes = 32;
     private const int SubscriptionsPerTurn = 1024;
 
-    // A query is not scheduled among the users, so it may examine only this many bytes of patterns.
+    // Queries bypass fair scheduling, so the number of pattern bytes that one query examines is limited.
     private const int MaxQueryPatternBytes = 256 * 1024;
 
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
@@ -129,7 +129,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
         }
     }
 
-    // Counts like DeliverAsync. The page is incomplete if the user has too many patterns that may match.
+    // Counts the receivers as DeliverAsync does. Sets HasMore if the user has too many patterns to examine.
     private SubscriptionPage CountReceivers(string user, byte[] channel)
     {
         var (count, budget) = (CountSubscribers(channel), (long)MaxQueryPatternBytes);

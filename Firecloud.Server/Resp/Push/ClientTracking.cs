@@ -57,8 +57,8 @@ internal sealed class ClientTracking(ClientAccount account)
     private readonly HashSet<KeyChange> _ownChanges = [];
     private readonly Queue<KeyChange> _ownChangeOrder = [];
 
-    // The version of a delete in a transaction is unknown. While the delete is the client's last use of the key, the client
-    // assumes that the key is absent, so no report of a delete needs an invalidation. These keys are also in _ownChangeOrder.
+    // The keys that this client has deleted in a transaction and not used since. Such deletes have no known version. The client
+    // already treats the keys as absent, so their delete events need no invalidation. These keys are also in _ownChangeOrder.
     private readonly HashSet<Key> _ownDeletes = [];
     private Dictionary<string, byte[]> _prefixes = [];
     private List<KeyChange> _changes = [];
@@ -155,7 +155,7 @@ internal sealed class ClientTracking(ClientAccount account)
         }
     }
 
-    /// <summary>Records that a response may show values for the given keys, or for any key if the argument is null.</summary>
+    /// <summary>Stops suppressing delete events for the given keys, or for all keys if the argument is null.</summary>
     public void ForgetOwnDeletes(byte[][]? keys)
     {
         lock (_lock)

@@ -92,7 +92,7 @@ internal sealed partial class Script
             );
     }
 
-    // Returns false only if each use of the redis library starts a statement, which discards the result, or is not a PUBLISH.
+    // A conservative check that returns false only if every redis call discards its result or is not a PUBLISH.
     private static bool MayUsePublishResult(string body)
     {
         var (previousEnd, openTables, expectsOperand) = (0, 0, false);

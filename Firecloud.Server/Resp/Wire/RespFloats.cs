@@ -22,8 +22,8 @@ internal static partial class RespFloats
 
     /// <summary>Returns the error for an operand of INCRBYFLOAT or HINCRBYFLOAT that could not be added.</summary>
     /// <param name="text">The operand.</param>
-    /// <param name="redisError">The error of Redis for a text that is not a number.</param>
-    /// <param name="infinityError">The error of Redis for an infinite operand.</param>
+    /// <param name="redisError">The error that Redis returns for an operand that is not a number.</param>
+    /// <param name="infinityError">The error that Redis returns for an infinite operand.</param>
     public static string GetIncrementError(ReadOnlySpan<byte> text, string redisError, string infinityError = InfiniteResult) =>
         text.Length > MaxBytes || !Number().IsMatch(Encoding.Latin1.GetString(text)) ? redisError
         : text.ContainsAny("iI"u8) ? infinityError

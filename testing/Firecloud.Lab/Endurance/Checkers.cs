@@ -8,7 +8,7 @@ using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Endurance;
 
-/// <summary>Knows the last acknowledged write of each key of the data set. Each key must have only one writer.</summary>
+/// <summary>Tracks the last acknowledged write of each key in the data set. Each key must have only one writer.</summary>
 internal sealed class DataSetChecker(int keys)
 {
     public const string Prefix = SecureCluster.Prefix + "data/";
@@ -67,7 +67,7 @@ internal sealed class DataSetChecker(int keys)
     }
 }
 
-/// <summary>A key whose time to live started between the call and the return of its last write.</summary>
+/// <summary>An expiring key. Its time to live started at an unknown moment during its last write.</summary>
 internal sealed record Session(string Key, string Value, TimeSpan TimeToLive, DateTime Call, DateTime Return)
 {
     // The nodes read the same clock as the harness, but with a lower resolution.

@@ -8,10 +8,10 @@ internal static class EnduranceReport
 {
     private const int MaxListed = 100;
 
-    // A shorter run is still warming up or moving shards in its second third.
+    // Shorter runs are not checked for leaks, because the warm-up and the shard moves would distort their measurements.
     private static readonly TimeSpan MinJudgedDuration = TimeSpan.FromMinutes(60);
 
-    // Only these nodes run throughout the last two thirds.
+    // Only these nodes are checked for leaks, because they do not restart in the last two thirds of the run.
     private static readonly string[] JudgedNodes = ["node 0", "node 1"];
 
     /// <summary>

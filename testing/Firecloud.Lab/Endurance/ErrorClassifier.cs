@@ -43,7 +43,7 @@ internal static partial class ErrorClassifier
     public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
         causes.FirstOrDefault(cause => error.To >= cause.From && error.From - cause.To <= Grace && Permits(cause, error));
 
-    /// <summary>Returns the sampling intervals in which garbage collection has paused a node for the link timeout.</summary>
+    /// <summary>Returns the sampling intervals in which a node's GC pauses add up to at least the link timeout.</summary>
     public static IEnumerable<RunEvent> FindCollectionPauses(IEnumerable<Measurement> totals) =>
         from node in totals.GroupBy(total => total.Series)
         from pair in node.Zip(node.Skip(1))

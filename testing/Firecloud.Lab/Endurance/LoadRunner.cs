@@ -91,7 +91,7 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
         }
     }
 
-    /// <summary>Creates a Redis client of a member, or a view of the .NET client if the index is beyond the members.</summary>
+    /// <summary>Creates a Redis client for the member at an index. Higher indexes wrap the shared .NET client.</summary>
     public RecordedClient CreateClient(string workload, int index) =>
         index < SecureCluster.Members
             ? new(this, workload, index, cluster.CreateRedisClient(index))

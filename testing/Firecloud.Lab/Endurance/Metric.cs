@@ -1,11 +1,11 @@
 namespace Firecloud.Lab.Endurance;
 
 /// <summary>A quantity that an endurance run plots over time.</summary>
-/// <param name="Name">The name in the file of samples, and of the plot's file.</param>
+/// <param name="Name">The identifier in samples.csv, which is also the file name of the plot.</param>
 /// <param name="Title">The description, including the unit.</param>
-/// <param name="Allowance">The absolute growth that counts as noise, or null if the quantity need not level off.</param>
+/// <param name="Allowance">The absolute growth that the leak check tolerates, or null to skip the check.</param>
 /// <param name="Source">The Prometheus metric, or null if the harness measures the quantity.</param>
-/// <param name="Unit">The divisor of the Prometheus metric.</param>
+/// <param name="Unit">The divisor that converts the Prometheus value to the plotted unit.</param>
 internal sealed record Metric(string Name, string Title, double? Allowance, string? Source = null, double Unit = 1)
 {
     public const double Mebibyte = 1 << 20;

@@ -7,7 +7,7 @@ namespace Firecloud.Lab.Endurance;
 /// <summary>Measures the nodes, the clients and the machine until the load ends.</summary>
 internal sealed class Sampler(LoadRunner load)
 {
-    /// <summary>The series of the harness, which contains all clients.</summary>
+    /// <summary>The name of the series for the harness process, which hosts all clients.</summary>
     public const string Clients = "clients";
 
     public const string ProcessorStall = "processor stall";

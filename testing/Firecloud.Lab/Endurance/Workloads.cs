@@ -160,7 +160,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
         });
     }
 
-    // Each window has new keys, so its history can be checked independently and then discarded.
+    // Runs a workload in time windows. Each window uses new keys, so its history can be checked and then discarded.
     private Task RepeatWindowsAsync(string workload, Func<string, Task> runWindow)
     {
         var number = 0;
@@ -186,7 +186,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             Check(Registers, check.IsOk ? null : check.Text, window.History.Count(operation => operation.IsCertain));
         });
 
-    // The watchers of each window have new .NET clients, so the nodes must also release the sessions of departed clients.
+    // Regularly replaces the watching clients, which also tests that the nodes release the sessions of closed clients.
     private Task CheckWatchesAsync(TimeSpan interval, Random random) => RepeatWindowsAsync(Watches, async prefix =>
         {
             FirecloudClient[] clients = [await load.Cluster.ConnectAsync()];
@@ -271,7 +271,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     {
         await using var client = load.CreateClient(Jobs, node);
         var (list, delivered, clock) = ($"{JobList}/{node}", new HashSet<string>(), Stopwatch.StartNew());
-        // The workers rest for a part of each minute, so that the queue is sometimes long and sometimes empty.
+        // The workers pause for part of each minute, so that the queue is sometimes long and sometimes empty.
         await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? Task.CompletedTask : WorkAsync());
         for (clock.Restart(); clock.Elapsed < TimeSpan.FromSeconds(2) || (_queue.Waiting > 0 && clock.Elapsed < Window); )
             await WorkAsync();

@@ -1,6 +1,6 @@
 namespace Firecloud.Lab.PowerLoss;
 
-/// <summary>An activity during which the power fails. The order of the values is a valid plan for a new cluster.</summary>
+/// <summary>An activity during which the power fails. A new cluster can go through the values in declaration order.</summary>
 internal enum CrashPoint
 {
     DirectoryCreation,
@@ -8,7 +8,7 @@ internal enum CrashPoint
     /// <summary>The first start of a node, before its database exists.</summary>
     StoreCreation,
 
-    /// <summary>The rest of the first start, until all members vote.</summary>
+    /// <summary>The bootstrap of the cluster, from the creation of the databases until all members can vote.</summary>
     Bootstrap,
     LogWrite,
     LogReplay,

@@ -177,7 +177,7 @@ internal sealed class PowerLossCluster
             FileJournal.FailSyncs(Choose(["*.partial", "*/backups"]));
         for (var i = 0; i < MaxLoadsPerRound && !HasOccurred(); i++)
             await LoadAsync();
-        // Let the background work finish, so that its last steps can be chosen too.
+        // Let the background work finish, so that the crash can also be placed in its last steps.
         if (point is CrashPoint.Flush or CrashPoint.BlobFile or CrashPoint.RecycledLog or CrashPoint.Compaction)
             await LoadAsync();
 

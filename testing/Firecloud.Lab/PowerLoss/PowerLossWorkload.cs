@@ -18,7 +18,7 @@ internal sealed class PowerLossWorkload(string backupDirectory)
     // Each value is derived from a random ID. This ID stands for a deleted key.
     private const int Absent = 0;
 
-    // Key 0 is written only by transactions, which give this key the same value.
+    // Every write of key 0 is a transaction that also writes this key, so different values reveal a partial transaction.
     private const string MirrorKey = "mirror";
 
     // For each key, the IDs of the last acknowledged write and of the later writes whose outcome is unknown.

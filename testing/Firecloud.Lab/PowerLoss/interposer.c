@@ -84,7 +84,7 @@ static int begin_descriptor(int descriptor, char *path) {
 }
 
 static void end(int has_effect, enum kind kind, const char *path, int64_t offset, const void *data, int64_t length) {
-    // The text of RocksDB's diagnostic log is never read, and would attract many of the crashes.
+    // The text of RocksDB's diagnostic log is never read, and its writes would dominate the choice of crash points.
     if (has_effect && !((kind == WRITE || kind == TRUNCATE) && fnmatch("*/LOG", path, 0) == 0)) {
         char thread[16];
         prctl(PR_GET_NAME, thread);
@@ -160,7 +160,7 @@ int ftruncate(int descriptor, off_t length) {
 // The real disk is never synced, because the journal alone determines which data survives.
 int fsync(int descriptor) {
     char path[PATH_MAX];
-    usleep(300); // A response that does not wait for the sync can overtake it.
+    usleep(300); // The delay exposes responses that are sent before the sync completes.
     if (!begin_descriptor(descriptor, path)) return 0;
     int fails = fnmatch(failing_syncs, path, 0) == 0;
     end(fails || fnmatch(ignored_syncs, path, 0) != 0, fails ? FAILED_SYNC : SYNC, path, 0, "", 0);

@@ -201,7 +201,7 @@ internal sealed class ProcessCells : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until node 0 knows of a balancer and of at least so many spares.</summary>
+    /// <summary>Waits until node 0 reports a balancer and at least <paramref name="count"/> spares.</summary>
     public async Task<ControlPlaneStatus> UntilSparesAsync(int count)
     {
         var status = await UntilAsync(0, $"knows of a balancer and of {count} spares", s =>
