@@ -189,6 +189,37 @@ public class SecrecyTests
         }
     }
 
+    [Fact]
+    public async Task Handshake_accepts_a_later_version_whose_Hello_is_longer_and_has_unknown_fields()
+    {
+        const int AddedBytes = 200;
+        const int LengthFromEnd = 42;
+        var seal = new HandshakeSeal(SealTests.CreateKeyRing(TestSecrets.Members));
+        using var later = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        using var pair = new KeyPair();
+        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@{later.Client.LocalEndPoint}")
+        {
+            Key = pair.Public,
+            Versions = new VersionRange(7, 99),
+        };
+        for (var i = 0; i < 2; i++)
+        {
+            var request = new byte[HelloSize + AddedBytes];
+            DatagramHeader.Direct(DatagramKind.Hello, 0, 0).Write(request);
+            var end = DatagramHeader.Size + hello.Write(request.AsSpan(DatagramHeader.Size));
+            request[end - LengthFromEnd] += AddedBytes;
+            request.AsSpan(end, AddedBytes).Fill(0xAB);
+            seal.Seal(request);
+            await later.SendAsync(request, "127.0.0.1", a.Address.Port!.Value);
+            var response = (await later.ReceiveAsync().WaitAsync(Timeout)).Buffer;
+            Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, seal, out var header, out var payload));
+            Assert.Equal(i == 0 ? DatagramKind.Retry : DatagramKind.HelloAck, header.Kind);
+            Assert.True(Hello.TryRead(payload, out var read));
+            hello = hello with { Cookie = read.Cookie };
+        }
+    }
+
     internal static byte[] CreateHandshakeDatagram(HandshakeSeal seal, DatagramKind kind, Hello hello)
     {
         var payload = new byte[Hello.PaddedSize];
