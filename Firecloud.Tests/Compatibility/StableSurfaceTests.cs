@@ -27,7 +27,7 @@ public sealed class StableSurfaceTests
     [InlineData("samples/console/console.csproj")]
     [InlineData("samples/shop/shop.csproj")]
     [InlineData("samples/web/web.csproj")]
-    public void Version_in_a_file_matches_the_build(string file, string pattern = @"""Firecloud\S+ Version=""([^""]+)") =>
+    public void Version_in_a_file_matches_the_build(string file, string pattern = @"Include=""Firecloud\S+ Version=""([^""]+)") =>
         Assert.Equal(NodeContext.ProgramVersion, Assert.Single(Find(Read(file), pattern, "$1").Distinct()));
 
     // Other tests ensure that these pages match the code.
