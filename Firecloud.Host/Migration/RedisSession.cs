@@ -10,6 +10,7 @@ namespace Firecloud.Host.Migration;
 internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 {
     private const int TimeoutMs = 60_000;
+    private const int ConnectTimeoutMs = 20_000;
 
     private ConnectionMultiplexer? _connection;
     private string? _runId;
@@ -30,6 +31,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         options.AllowAdmin = true; // INFO
         options.AbortOnConnectFail = true;
         options.ConnectRetry = 1;
+        options.ConnectTimeout = ConnectTimeoutMs;
         options.AsyncTimeout = TimeoutMs;
         options.BacklogPolicy = BacklogPolicy.FailFast;
         options.IncludeDetailInExceptions = false;

@@ -70,6 +70,9 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         await node.Client.PutAsync("k:4", "old");
         await node.Client.PutAsync("old", "old");
 
+        var emptySource = await RunAsync(3, "import", $"{source[0]}/2", "--delete-extra");
+        Assert.Contains("would delete all keys", $"{emptySource[^1]["message"]}", StringComparison.Ordinal);
+
         var report = await RunAsync(3, ["import", .. source]);
         string[] skipped =
         [
@@ -133,7 +136,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         await using var server = await RealRedis.StartAsync("--rename-command", "PEXPIRETIME", "");
         await using var redis = await RespTestClient.ConnectAsync(server.Port);
         await redis.PipelineAsync(["SELECT", "1"], ["SET", "a", "v", "PXAT", "4000000000000"]);
-        var options = ConfigurationOptions.Parse($"127.0.0.1:{server.Port},connectTimeout=60000");
+        var options = ConfigurationOptions.Parse($"127.0.0.1:{server.Port}");
         using var session = new RedisSession(options);
         await session.ConnectAsync();
         Assert.Equal(4e12, Assert.Single(await ReadExpirationsAsync(1)), tolerance: 60_000);
