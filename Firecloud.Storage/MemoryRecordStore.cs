@@ -15,6 +15,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     private const int SetEntryBytes = 96;
 
     private readonly RecordHeap _heap = new();
+    private readonly List<Snapshot> _snapshots = [];
+    private long _snapshotBytes;
     private long _indexBytes;
     private bool _isFull;
 
@@ -54,7 +56,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     public long LimitBytes { get; init; } = 1L << 40;
 
     // The size is counted, because the garbage collector reports the effect of a delete only after a full collection.
-    private long SizeBytes => _heap.LiveBytes + _indexBytes;
+    private long SizeBytes => _heap.LiveBytes + _indexBytes + _snapshotBytes;
 
     /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
     internal long HeapBytes => _heap.Bytes;
@@ -155,6 +157,13 @@ internal sealed class MemoryRecordStore : IOpenStore
         _index.Enumerate(interval, isReverse).Take(maxCount).Select(key => (key, Get(key.Shard(_promised.Length), key)));
 
     /// <inheritdoc/>
+    public IStoreSnapshot CreateSnapshot()
+    {
+        _snapshots.Add(new Snapshot(this));
+        return _snapshots[^1];
+    }
+
+    /// <inheritdoc/>
     public long GetCount(int shard) => Enumerable.Range(0, MerkleTree.LeafCount).Sum(leaf => At(shard, leaf)?.Count ?? 0L);
 
     /// <inheritdoc/>
@@ -215,6 +224,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     {
         Invariant.That(AllowsBallotAbovePromise || after.Record.Version.Ballot <= _promised[shard]);
         Invariant.That(key.Shard(_promised.Length) == shard);
+        foreach (var snapshot in _snapshots)
+            snapshot.Preserve(key);
         var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
         var slot = leaf.Find(key);
         Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
@@ -302,4 +313,39 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     private ref LeafIndex? At(int shard, int leaf) => ref _records[shard * MerkleTree.LeafCount + leaf];
+
+    // Keeps the previous record of each key that has changed, and reads the other keys from the store.
+    private sealed class Snapshot(MemoryRecordStore store) : IStoreSnapshot
+    {
+        private readonly Dictionary<Key, StoredRecord> _previous = [];
+        private readonly SortedKeySet _changed = new();
+        private long _bytes;
+
+        public void Preserve(Key key)
+        {
+            if (_previous.ContainsKey(key))
+                return;
+            var stored = _previous[key] = Get(key);
+            _changed.Add(key.Span);
+            var bytes = SetEntryBytes + 3 * key.Length + stored.Record.SizeInBytes;
+            (_bytes, store._snapshotBytes) = (_bytes + bytes, store._snapshotBytes + bytes);
+        }
+
+        public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount) =>
+            new[] { store._index, _changed }
+                .SelectMany(keys => keys.Enumerate(interval, isReverse: false).Take(maxCount))
+                .Distinct()
+                .Order(Key.ByBytes)
+                .Take(maxCount)
+                .Select(key => (key, Get(key)));
+
+        public void Dispose()
+        {
+            if (store._snapshots.Remove(this))
+                store._snapshotBytes -= _bytes;
+        }
+
+        private StoredRecord Get(Key key) =>
+            _previous.TryGetValue(key, out var stored) ? stored : store.Get(key.Shard(store._promised.Length), key);
+    }
 }

@@ -3,6 +3,7 @@
 // removes the record, so an overwrite does not touch the index.
 using System.Text;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -24,6 +25,23 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
 
     // Reading ahead would only fetch the blocks that a descending read has already passed.
     private readonly ReadOptions _longReverseOptions = new ReadOptions().SetFillCache(false);
+
+    private readonly HashSet<StoreSnapshot> _snapshots = [];
+
+    /// <summary>Takes a snapshot of the database and of the changes that may be missing from it.</summary>
+    public IStoreSnapshot CreateSnapshot(RocksChanges syncing, RocksChanges pending)
+    {
+        var snapshot = new StoreSnapshot(this, db.CreateSnapshot(), [.. RocksChanges.Combine(syncing, pending, _ => true)]);
+        _snapshots.Add(snapshot);
+        return snapshot;
+    }
+
+    /// <summary>Releases all snapshots, which must not outlive the database.</summary>
+    public void ReleaseSnapshots()
+    {
+        foreach (var snapshot in _snapshots)
+            snapshot.Dispose();
+    }
 
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
     /// <param name="interval">The keys to return.</param>
@@ -114,12 +132,16 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         );
 
     // Most ranges are short, so the options for long ranges apply only after the first records.
-    private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse)
+    private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(
+        KeyInterval interval,
+        bool isReverse,
+        ReadOptions? atSnapshot = null
+    )
     {
         var count = 0L;
         for (var rest = interval; rest is { IsEmpty: false }; )
         {
-            using var iterator = Seek(rest, isReverse, isLong: count > 0);
+            using var iterator = Seek(rest, isReverse, atSnapshot ?? GetOptions(isReverse, isLong: count > 0));
             for (rest = null; rest is null && iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
             {
                 var rowKey = iterator.GetKeySpan();
@@ -132,17 +154,37 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         }
     }
 
-    private Iterator Seek(KeyInterval interval, bool isReverse, bool isLong)
+    private ReadOptions GetOptions(bool isReverse, bool isLong) =>
+        !isLong ? _shortRangeOptions
+        : isReverse ? _longReverseOptions
+        : _longRangeOptions;
+
+    private Iterator Seek(KeyInterval interval, bool isReverse, ReadOptions readOptions)
     {
-        var readOptions =
-            !isLong ? _shortRangeOptions
-            : isReverse ? _longReverseOptions
-            : _longRangeOptions;
         // The bounds keep RocksDB from stepping over the deletion markers of purged keys outside the interval.
         readOptions
             .SetIterateLowerBound(RocksLayout.RecordKey(interval.Start))
             .SetIterateUpperBound(interval.End is null ? [(byte)RocksTable.Record + 1] : RocksLayout.RecordKey(interval.End));
         var iterator = db.NewIterator(readOptions: readOptions);
         return isReverse ? iterator.SeekToLast() : iterator.SeekToFirst();
+    }
+
+    private sealed class StoreSnapshot(RocksKeyOrder keys, Snapshot snapshot, (Key Key, StoredRecord Stored)[] unsynced)
+        : IStoreSnapshot
+    {
+        private readonly ReadOptions _options = new ReadOptions().SetFillCache(false).SetSnapshot(snapshot);
+
+        public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount)
+        {
+            ObjectDisposedException.ThrowIf(!keys._snapshots.Contains(this), this);
+            var changes = unsynced.Where(c => interval.Contains(c.Key.Span)).Select(c => (c.Stored, c.Key));
+            return Overlay(keys.ReadRecords(interval, isReverse: false, _options), new(changes, Key.ByBytes)).Take(maxCount);
+        }
+
+        public void Dispose()
+        {
+            if (keys._snapshots.Remove(this))
+                snapshot.Dispose();
+        }
     }
 }

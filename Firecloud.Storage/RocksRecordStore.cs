@@ -239,6 +239,9 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
+    public IStoreSnapshot CreateSnapshot() => EnsureUsable(_directory).Keys.CreateSnapshot(_syncing, _pending);
+
+    /// <inheritdoc/>
     public long GetCount(int shard)
     {
         var count = 0L;
@@ -366,6 +369,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _disposed = true;
         Scrub?.Dispose();
         _syncThread.Dispose();
+        _directory.Keys.ReleaseSnapshots();
         _directory.Dispose();
     }
 

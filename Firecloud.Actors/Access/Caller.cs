@@ -87,7 +87,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null
                 : PageKeys.Contains(request.Key.Span) ? PageKeys.GetCollectionKey(request.Key.Span).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
-        ) ?? GetCommitDenial(request);
+        )
+        ?? GetCommitDenial(request)
+        ?? GetBackupDenial(request);
 
     /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>
     public string? GetDenial(KeyInterval interval) =>
@@ -119,7 +121,12 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
 
-    // A backup copies the writes of a commit without seeing their locks, so a forged commit must not name other users' keys.
+    private static string? GetBackupDenial(Request request) =>
+        TransactionKeys.IsBackupList(request.Key) && RunningBackup.HasUnsupported(request.Operation.Value)
+            ? "This client is too old to take a consistent backup. Use the same version as the nodes."
+            : null;
+
+    // Nodes apply the writes of a commit with their own rights, so a forged commit must not name other users' keys.
     private string? GetCommitDenial(Request request)
     {
         if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))

@@ -10,7 +10,7 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Master;
 
-/// <summary>Forwards status requests to members that the requesting client cannot reach itself.</summary>
+/// <summary>Forwards status and snapshot requests to members that the requesting client cannot reach itself.</summary>
 /// <remarks>
 /// The other member sees this node as the sender, so only requests that the client could also send directly are forwarded. A
 /// request that is not forwarded gets no response, like a direct request that is not allowed or not delivered.
@@ -20,6 +20,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
 {
     private const int MaxWaitersPerClient = 64; // For each status request, so that one client does not displace the others.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan SnapshotTimeout = TimeSpan.FromSeconds(10);
 
     private readonly DenialAudit _denials = new(system);
 
@@ -30,7 +31,10 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     public void Forward(NodeContext node, ForwardRequest request, IActorRef requester, Caller caller)
     {
         var client = requester.Path.Address;
-        var isAllowed = Codec.PeekKind(request.Request) == MessageKind.StatusRequest;
+        var kind = Codec.PeekKind(request.Request);
+        var isAllowed =
+            kind == MessageKind.StatusRequest
+            || (kind == MessageKind.SnapshotRequest && caller.Principal.Level == AccessLevel.Admin);
         if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
         {
             if (!isAllowed)
@@ -43,17 +47,22 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             .FirstOrDefault(path => $"{path.Address.Host}:{path.Address.Port}" == request.Member);
         if (member is null)
             return;
-        if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
+        if (message is SnapshotRequest)
         {
-            // Re-encode the request instead of forwarding its bytes, so that a client cannot send arbitrary data to the member.
-            var (target, bytes) = (
-                system.Provider.ResolveActorRef(member / ActorNames.Clients),
-                Codec.AnyCluster.Encode(message)
-            );
-            _statuses[member] = status = (RemoteActors.AskAsync(target, bytes, frame => frame.ToArray(), Timeout), []);
+            _ = ReplyAsync(AskAsync(ActorNames.Replica, SnapshotTimeout), requester, full => full);
+            return;
         }
+        if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
+            _statuses[member] = status = (AskAsync(ActorNames.Clients, Timeout), []);
         if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)
             _ = ReplyAsync(status.Response, requester, caller.Principal.Level == AccessLevel.Admin ? full => full : Restrict);
+
+        // Re-encode the request instead of forwarding its bytes, so that a client cannot send arbitrary data to the member.
+        Task<object?> AskAsync(string actor, TimeSpan timeout)
+        {
+            var target = system.Provider.ResolveActorRef(member / actor);
+            return RemoteActors.AskAsync(target, Codec.AnyCluster.Encode(message), frame => frame.ToArray(), timeout);
+        }
 
         // The member returns the status that this node may see, which can be more than the caller may see.
         Frame Restrict(Frame response) =>

@@ -177,7 +177,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));
     }
 
-    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
+    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, RangeRead.KeyRead, get.TimeoutMs)
     {
         public override void Complete(in OperationResult result) => actor.Tell(new GetCompleted(get, result), ActorRefs.NoSender);
     }

@@ -9,6 +9,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
@@ -213,7 +214,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        if (!_node.TryDecode(frame, out var message) || !(_replica.TryHandle(message) || TryIngest(message, frame)))
+        if (
+            !_node.TryDecode(frame, out var message)
+            || !(_replica.TryHandle(message) || TryIngest(message, frame) || TrySnapshot(message, frame))
+        )
             _node.Counters.CountBadFrame();
         else if (message is ReplicaRequest)
             _node.Counters.ReplicaRequestsHandled++;
@@ -225,6 +229,17 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             return false;
         var address = Sender.Path.Address;
         _replica.OnIngest(ingest, new(address.Host!, address.Port!.Value));
+        return true;
+    }
+
+    private bool TrySnapshot(object message, Frame frame)
+    {
+        if (message is not SnapshotRequest request)
+            return false;
+        if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level != AccessLevel.Admin)
+            return false;
+        var backup = Sender;
+        _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), response => Send((backup, _node.Encode(response))));
         return true;
     }
 

@@ -7,10 +7,10 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>
 /// Maintains the entries of one backup in the shards' lists of running backups, and removes them on disposal. The cluster keeps
-/// the commits that the backup needs, and all pages of the shards, for as long as the entries exist.
+/// all pages of the shards for as long as the entries exist.
 /// </summary>
 /// <param name="client">A client that has admin rights.</param>
-/// <param name="shards">The shards that the backup saves, which must be all shards of the cells that it saves.</param>
+/// <param name="shards">The shards that the backup saves.</param>
 internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<int> shards) : IAsyncDisposable
 {
     /// <summary>The time after its last renewal for which an entry is valid, in milliseconds.</summary>
@@ -35,9 +35,9 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     public TimeSpan RenewalInterval { get; init; } = TimeSpan.FromSeconds(20);
 
     /// <summary>Gets the ID and the attempt of the entry in the first shard.</summary>
-    public RunningBackup FirstEntry => new(Id, BackupState.Collecting, 0, _attempts[0]);
+    public RunningBackup FirstEntry => new(Id, 0, _attempts[0]);
 
-    /// <summary>Adds entries that only pause garbage collection. Returns null if the client lacks admin rights.</summary>
+    /// <summary>Creates and starts a registration. Returns null if the client lacks admin rights.</summary>
     /// <exception cref="FirecloudException">An entry could not be written.</exception>
     public static async Task<BackupRegistration?> TryProtectPagesAsync(
         FirecloudClient client,
@@ -48,8 +48,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         var registration = new BackupRegistration(client, shards);
         try
         {
-            await registration.AddAsync(BackupState.Collecting, stop).ConfigureAwait(false);
-            registration._renewals = registration.RenewUntilStoppedAsync();
+            await registration.StartAsync(stop).ConfigureAwait(false);
             return registration;
         }
         catch (Exception e)
@@ -61,26 +60,17 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         }
     }
 
-    /// <summary>Adds the entries. Transactions that lock their keys from now on keep their commits for this backup.</summary>
+    /// <summary>Adds the entries, and starts to renew them.</summary>
     /// <exception cref="FirecloudException">An entry could not be written.</exception>
-    public async Task StartRecordingAsync(CancellationToken cancellationToken)
+    public async Task StartAsync(CancellationToken cancellationToken)
     {
-        await AddAsync(BackupState.Starting, cancellationToken).ConfigureAwait(false);
-        await AdvanceAsync(BackupState.Recording, cancellationToken).ConfigureAwait(false);
+        await UpdateAllAsync(Add, cancellationToken).ConfigureAwait(false);
         _renewals = RenewUntilStoppedAsync();
-    }
-
-    /// <summary>Excludes later transactions from the backup. The recorded commits stay available.</summary>
-    /// <exception cref="FirecloudException">An entry is missing or could not be written.</exception>
-    public async Task StopRecordingAsync(CancellationToken cancellationToken)
-    {
-        await AdvanceAsync(BackupState.Stopping, cancellationToken).ConfigureAwait(false);
-        await AdvanceAsync(BackupState.Collecting, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Extends the lifetime of the entries. Success proves that they have existed without interruption.</summary>
     /// <exception cref="FirecloudException">An entry is missing or could not be written.</exception>
-    public Task RenewAsync(CancellationToken cancellationToken) => AdvanceAsync(BackupState.Starting, cancellationToken);
+    public Task RenewAsync(CancellationToken cancellationToken) => UpdateAllAsync(Renew, cancellationToken);
 
     public async ValueTask DisposeAsync()
     {
@@ -115,35 +105,25 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         return Operation.FromUpdate(update, value).WithExpiryOf(0, LifetimeMs) with { ExpectedVersion = expected };
     }
 
-    private Task AddAsync(BackupState state, CancellationToken cancellationToken)
+    private void Add(int index, List<RunningBackup> backups)
     {
-        return UpdateAllAsync(Add, cancellationToken);
-
-        void Add(int index, List<RunningBackup> backups)
-        {
-            Remove(backups);
-            backups.Add(new RunningBackup(Id, state, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
-        }
+        Remove(backups);
+        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
     }
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
 
-    private Task AdvanceAsync(BackupState minState, CancellationToken cancellationToken) =>
-        UpdateAllAsync((index, backups) => Renew(backups, _attempts[index], minState), cancellationToken);
-
-    private void Renew(List<RunningBackup> backups, int attempt, BackupState minState)
+    private void Renew(int index, List<RunningBackup> backups)
     {
-        var index = backups.FindIndex(backup => backup.Id == Id && backup.Attempt == attempt);
-        if (index < 0)
+        if (backups.RemoveAll(backup => backup.Id == Id && backup.Attempt == _attempts[index]) == 0)
         {
             throw new FirecloudRefusedException(
                 $"The backup's registration in the cluster has expired, because it was not renewed within {LifetimeMs / 1000} s. "
-                    + "The backup could contain partial transactions, so no file was written. Run it again. If backups run on "
+                    + "The backup could lack parts of collections, so no file was written. Run it again. If backups run on "
                     + "several machines at once, check that their clocks agree."
             );
         }
-        var state = backups[index].State > minState ? backups[index].State : minState;
-        backups[index] = new RunningBackup(Id, state, client.Time.UnixMs() + LifetimeMs, attempt);
+        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, _attempts[index]));
     }
 
     private async Task RenewUntilStoppedAsync()

@@ -43,18 +43,6 @@ internal static class BackupScope
         );
     }
 
-    /// <summary>
-    /// Throws if a missing shard has come to share its cells with a saved one. It could then hold commits that the backup needs.
-    /// </summary>
-    public static void CheckSeparated(ClusterMap map, IReadOnlyList<int> missing)
-    {
-        var omitted = missing.Select(shard => GetCells(map, shard)).ToHashSet();
-        if (Enumerable.Range(0, map.Shards.Count).Except(missing).Any(shard => omitted.Contains(GetCells(map, shard))))
-            throw new FirecloudRefusedException(
-                "An omitted cell has returned and moved shards, so no file was written. Run the backup again."
-            );
-    }
-
     private static (int Cell, int? Source) GetCells(ClusterMap map, int shard) =>
         (map.Shards[shard].Cell, map.Shards[shard].Source?.Cell);
 

@@ -52,12 +52,12 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
             ValueKind = entry.ValueKind,
         };
 
-    /// <summary>Creates the record from a transaction's write that has a value.</summary>
-    internal static BackupRecord From(TransactionWrite write) =>
-        new(write.Key.Bytes, write.Value!, write.Version, write.ExpiresAt)
+    /// <summary>Creates the record from a stored record that has a value.</summary>
+    internal static BackupRecord From(Key key, Record stored) =>
+        new(key.Bytes, stored.Value!, stored.Modified, stored.ExpiresAt)
         {
-            LeaseMs = write.LeaseMs,
-            ValueKind = write.ValueKind,
+            LeaseMs = stored.LeaseMs,
+            ValueKind = stored.ValueKind,
         };
 
     /// <summary>Determines the type of a record that was saved without one, and removes the marker from a hash.</summary>

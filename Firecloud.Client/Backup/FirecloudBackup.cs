@@ -12,12 +12,14 @@ namespace Firecloud.Client.Backup;
 /// </remarks>
 public static class FirecloudBackup
 {
+    private const int MaxSnapshots = 3;
+
     private static readonly TimeSpan RecordTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Saves all keys to a backup file. For each key, the file contains the value that a read would have returned at some point
-    /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
-    /// point-in-time snapshot across keys. It never contains a part of a transaction, and it does not pause transactions. A
+    /// Saves all keys to a backup file. The file is a snapshot of the whole cluster at one instant during the call. If it
+    /// contains a write, it contains every write that completed before that one started, and it never contains a part of a
+    /// transaction. Other requests wait for about one round trip of this client while the nodes take the snapshot. A
     /// backup does not contain locks. The time of the backup is stored in the cluster, whose nodes export it as a metric.
     /// A backup that has <see cref="BackupSummary.CorruptKeys"/> does not update that time.
     /// </summary>
@@ -64,50 +66,68 @@ public static class FirecloudBackup
         CancellationToken cancellationToken
     )
     {
+        for (var attempt = 1; ; attempt++)
+        {
+            var (summary, loss) = await TryWriteAsync(client, target, allowsPartial, progress, cancellationToken)
+                .ConfigureAwait(false);
+            if (summary is not null)
+                return summary;
+            if (attempt == MaxSnapshots)
+            {
+                throw new FirecloudRefusedException(
+                    $"No backup was written, because its snapshot was lost {attempt} times. {loss} Run the backup again."
+                );
+            }
+        }
+    }
+
+    private static async Task<(BackupSummary? Summary, string? Loss)> TryWriteAsync(
+        FirecloudClient client,
+        string target,
+        bool allowsPartial,
+        IProgress<BulkProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
         using var writer = new BackupWriter(target);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var (startedAt, shards) = (Now(client), cluster.Configuration.Shards);
         var missing = await BackupScope
             .FindMissingAsync(client, cluster.Configuration.Placement, allowsPartial, cancellationToken)
             .ConfigureAwait(false);
-        var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of(missing) };
+        var scan = new SnapshotReader(client, ShardSet.Of(missing), cancellationToken);
         var step = new ProgressStep("backup", progress) { GetFraction = () => scan.Fraction };
         var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
         await using var disposal = registration.ConfigureAwait(false);
-        await registration.StartRecordingAsync(cancellationToken).ConfigureAwait(false);
+        await registration.StartAsync(cancellationToken).ConfigureAwait(false);
         if (cluster.ClusterId == 0) // The cluster has bootstrapped in the meantime.
             cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
-        var (elements, copiedElements) = (0.0, 0L);
-        await foreach (var record in scan.ReadAsync(withValues: true, cancellationToken).ConfigureAwait(false))
-        {
-            writer.Add(record);
-            step.Add(1, record.Size);
-            elements += record.IsRoot ? TreeRoot.GetCount(record.Value) : 0;
-        }
-        await registration.StopRecordingAsync(cancellationToken).ConfigureAwait(false);
-        var journal = new BackupJournal(registration.Id, cluster.Limits);
-        await foreach (var slot in scan.ReadSlotsAsync(cancellationToken).ConfigureAwait(false))
-            journal.Add(slot.Value);
+        var (elements, copiedElements, hasTrees) = (0.0, 0L, false);
+        if (await scan.ReadAsync(OnRead).ConfigureAwait(false) is { } loss)
+            return (null, loss);
         if (elements > 0)
         {
             step.Complete();
             step = new ProgressStep("collections", progress) { GetFraction = () => copiedElements / elements };
         }
-        using var merged = journal.IsEmpty && elements == 0 ? null : new BackupWriter(target);
+        using var merged = hasTrees ? new BackupWriter(target) : null;
         if (merged is not null)
-            await MergeAsync(client, writer, journal, merged, OnCopied, cancellationToken).ConfigureAwait(false);
-        // If the registration had expired in the meantime, the cluster could have deleted slots or pages before they were read.
+            await MergeAsync(client, writer, merged, OnCopied, cancellationToken).ConfigureAwait(false);
+        // If the registration had expired in the meantime, the cluster could have deleted pages before they were read.
         await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
-        if (missing.Length > 0)
-        {
-            var latest = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-            BackupScope.CheckSeparated(latest.Configuration.Placement.Map, missing);
-        }
-        // Range reads report no rounds, so the first ballot of the next epoch serves as the upper bound.
+        // The snapshot has no promises, so the first ballot of the next epoch serves as the upper bound.
         var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
         step.Complete();
-        return summary;
+        return (summary, null);
+
+        void OnRead(BackupRecord record)
+        {
+            writer.Add(record);
+            step.Add(1, record.Size);
+            hasTrees |= record.IsRoot;
+            elements += record.IsRoot ? TreeRoot.GetCount(record.Value) : 0;
+        }
 
         void OnCopied(BackupRecord chunk)
         {
@@ -229,12 +249,11 @@ public static class FirecloudBackup
         }
     }
 
-    // Copies the scanned records to a second temporary file, applies the journal and replaces each root with its chunks. Reading
-    // the trees during the scan would prolong the recording, and waste the work for each root that the journal replaces.
+    // Copies the scanned records to a second temporary file, and replaces each root with its chunks. Reading the trees during
+    // the scan would make the nodes keep their snapshots for longer.
     private static async Task MergeAsync(
         FirecloudClient client,
         BackupWriter scanned,
-        BackupJournal journal,
         BackupWriter merged,
         Action<BackupRecord> onChunk,
         CancellationToken cancellationToken
@@ -242,12 +261,10 @@ public static class FirecloudBackup
     {
         using var reader = scanned.ReadBack();
         merged.WriteHeader(reader.Header);
-        var (missing, trees) = (ShardSet.Of(reader.Header.MissingShards), new ChunkReader(client, cancellationToken));
-        foreach (var record in journal.ApplyTo(reader.ReadRecords()))
+        var trees = new ChunkReader(client, cancellationToken);
+        foreach (var record in reader.ReadRecords())
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (!missing.IsEmpty && missing.Contains(new Key(record.Key), reader.Header.Shards))
-                continue;
             if (record.IsRoot)
                 await merged.AddTreeAsync(record.Key, trees.ReadAsync(record), onChunk).ConfigureAwait(false);
             else

@@ -20,9 +20,6 @@ internal sealed class RangeScanReader(FirecloudClient client)
     /// <inheritdoc cref="RangeRequest.MissingShards"/>
     public ShardSet MissingShards { get; init; }
 
-    /// <summary>Gets the highest epoch of any page or key, or 0 if no page has been read.</summary>
-    public uint HighestEpoch { get; private set; }
-
     /// <summary>Gets the estimated fraction of the keys that has been read, which can exceed 1.</summary>
     public double Fraction { get; private set; }
 
@@ -33,14 +30,6 @@ internal sealed class RangeScanReader(FirecloudClient client)
             new RangeRequest(KeyInterval.All, int.MaxValue, 0) { WithValues = withValues, IsBulk = true },
             cancellationToken
         );
-
-    /// <summary>Enumerates the commit slots.</summary>
-    /// <inheritdoc cref="ReadAsync" path="/exception"/>
-    public IAsyncEnumerable<BackupRecord> ReadSlotsAsync(CancellationToken cancellationToken)
-    {
-        var request = new RangeRequest(TransactionKeys.Slots, int.MaxValue, 0) { WithValues = true, ReadsReservedKeys = true };
-        return ReadAllAsync(request, cancellationToken).Where(record => TransactionKeys.IsSlot(record.Key));
-    }
 
     /// <summary>Returns the epochs and the key counts of the cells that store any shard.</summary>
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
@@ -63,16 +52,9 @@ internal sealed class RangeScanReader(FirecloudClient client)
                 next = page.Remaining is { } rest ? ReadPageAsync(request with { Interval = rest }, stop.Token) : null;
                 _count += page.Entries.Count;
                 if (page.Statistics is { } statistics)
-                {
-                    HighestEpoch = Math.Max(HighestEpoch, statistics.HighestEpoch);
                     Fraction = (double)_count / Math.Max(1, statistics.Keys);
-                }
                 foreach (var entry in page.Entries)
-                {
-                    // The get of an undecided key can run in a later epoch than the page.
-                    HighestEpoch = Math.Max(HighestEpoch, entry.Version.Ballot.Epoch);
                     yield return BackupRecord.From(entry);
-                }
             }
         }
         finally

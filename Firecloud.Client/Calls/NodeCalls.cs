@@ -127,8 +127,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         List<Task<object?>> responses = [];
         if (ShouldForward(message, address, membership))
             Ask(membership.Nodes[0], ActorNames.Clients, new ForwardRequest(address, codec.Encode(message)));
-        // Also try the member directly, in case it is reachable. A duplicate is harmless, because forwarded requests only read.
-        if (!membership.Unverified.Contains(address))
+        // Also try the member directly, in case it is reachable. Only a status request may be duplicated.
+        if (!membership.Unverified.Contains(address) && (responses.Count == 0 || message is StatusRequest))
             Ask(address, actor, message);
         try
         {
@@ -202,7 +202,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     }
 
     private static bool ShouldForward(object message, string node, Membership membership) =>
-        message is StatusRequest && membership.Unreachable.Contains(node);
+        message is StatusRequest or SnapshotRequest && membership.Unreachable.Contains(node);
 
     private static string DescribeTimeout(string node, TimeSpan timeout) =>
         $"{node} did not respond within {timeout.TotalMilliseconds:0} ms.";

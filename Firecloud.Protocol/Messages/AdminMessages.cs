@@ -57,7 +57,7 @@ internal sealed record StatusReply(byte[] Json);
 
 /// <summary>Asks a node to forward a request to a member that the client cannot reach, and to return the response.</summary>
 /// <param name="Member">The address of the member, as host:port.</param>
-/// <param name="Request">The encoded <see cref="StatusRequest"/>.</param>
+/// <param name="Request">The encoded <see cref="StatusRequest"/> or <see cref="SnapshotRequest"/>.</param>
 internal sealed record ForwardRequest(string Member, byte[] Request);
 
 /// <summary>A client's request for the cluster configuration.</summary>

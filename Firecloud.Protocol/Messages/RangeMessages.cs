@@ -34,7 +34,7 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets the shards whose keys and cells a partial backup omits. A client needs admin rights for this.</summary>
     public ShardSet MissingShards { get; init; }
 
-    /// <summary>Gets a value indicating whether the replicas pace the read as bulk work, which suits a backup.</summary>
+    /// <summary>Gets a value indicating whether the replicas pace the read as bulk work, which suits an export.</summary>
     public bool IsBulk { get; init; }
 
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>

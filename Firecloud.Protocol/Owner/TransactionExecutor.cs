@@ -79,15 +79,6 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
             return false;
         var held = state.Latest!.Lock!;
-        if (
-            pending.Request.Operation.MissingShards is { IsEmpty: false } missing
-            && missing.Contains(TransactionKeys.ForSlot(held.Id.Slot), context.Configuration.Shards)
-        )
-        {
-            // The value is not checked for expiration, because a tombstone would remove the lock.
-            owner.DeferredReplies.Add(state, pending, owner.Replies.ForRead(pending.Request, state.Latest), confirmed: false);
-            return true;
-        }
         if (context.WallMs >= held.OverdueAt && TryRejectAsUnavailable(pending, held, includesSource: false))
         {
             context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));

@@ -54,7 +54,7 @@ internal sealed class RangeRead(
     public RangeOrder Order => new(request.IsReverse, request.InLeafOrder, shards);
 
     /// <summary>Gets the operation that reads a key whose value the replicas' pages do not determine.</summary>
-    public Operation KeyRead => field ??= Operation.Get with { ReturnsExpiry = true, MissingShards = request.MissingShards };
+    public static Operation KeyRead { get; } = Operation.Get with { ReturnsExpiry = true };
 
     /// <summary>
     /// Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.

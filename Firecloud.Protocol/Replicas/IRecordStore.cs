@@ -125,6 +125,9 @@ internal interface IRecordStore
     /// <param name="maxCount">The maximum number of records to return.</param>
     IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount);
 
+    /// <summary>Takes a snapshot, including unsynced writes. The cost must not depend on the number of keys.</summary>
+    IStoreSnapshot CreateSnapshot();
+
     /// <summary>
     /// Returns the hash of all records in a Merkle tree leaf. Replicas with the same keys, versions and values have the same
     /// hash.

@@ -31,6 +31,9 @@ internal static class RangePageServer
     // The transport drops a message that exceeds the largest record by more than 2 MiB.
     private const int MaxPageBytes = 1 << 20;
 
+    /// <summary>Returns the size of a paced page, given the size of a client's page, in bytes.</summary>
+    public static int GetBulkPageBytes(int maxBytes) => Math.Min(BulkPageFactor * maxBytes, MaxPageBytes);
+
     /// <summary>Reads the first records of an interval.</summary>
     /// <param name="store">The replica's record store.</param>
     /// <param name="configuration">The cluster configuration.</param>
@@ -47,7 +50,7 @@ internal static class RangePageServer
         Rules? rules = null
     )
     {
-        maxBytes = Math.Min(request.Reader == PageReader.Client ? maxBytes : BulkPageFactor * maxBytes, MaxPageBytes);
+        maxBytes = request.Reader == PageReader.Client ? Math.Min(maxBytes, MaxPageBytes) : GetBulkPageBytes(maxBytes);
         if (request.Content == RangePageContent.Records)
             return ReadRecords(store, configuration, self, request, maxBytes);
         var entries = new List<PageEntry>();

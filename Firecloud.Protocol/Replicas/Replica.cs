@@ -79,6 +79,7 @@ internal sealed class Replica
         Pacer = new Pacer(limits.NowMicros);
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
+        Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
         StartEpoch(configuration);
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
@@ -106,8 +107,8 @@ internal sealed class Replica
     /// <summary>Gets the epoch of the installed configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
-    /// <summary>Gets a value indicating whether bulk work is in progress, which needs frequent ticks.</summary>
-    public bool HasBackgroundWork => Stream is not null || FindBulkTask(out _) is not null;
+    /// <summary>Gets a value indicating whether bulk work or a pause is in progress, which needs frequent ticks.</summary>
+    public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || FindBulkTask(out _) is not null;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
     public bool HasDueBulkStep =>
@@ -115,6 +116,9 @@ internal sealed class Replica
 
     /// <summary>Gets the pacer of all bulk work on this replica's store.</summary>
     public Pacer Pacer { get; }
+
+    /// <summary>Gets the snapshots of the running backups, which outlast epochs.</summary>
+    public SnapshotServer Snapshots { get; }
 
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
     public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
@@ -129,7 +133,8 @@ internal sealed class Replica
     public AntiEntropy AntiEntropy => _antiEntropy;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
-    public bool HasOutput => !_immediate.IsEmpty || _pageQueue.HasWork || (!_isSyncing && MustSync) || HasDueBulkStep;
+    public bool HasOutput =>
+        !Snapshots.IsPaused && (!_immediate.IsEmpty || _pageQueue.HasWork || (!_isSyncing && MustSync) || HasDueBulkStep);
 
     private bool MustSync =>
         !_afterSync.IsEmpty
@@ -234,6 +239,18 @@ internal sealed class Replica
     public void OnRangePageRequest(RangePageRequest request) =>
         (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
 
+    /// <summary>Handles the request of a backup. The response bypasses <see cref="Flush"/>, which a pause stops.</summary>
+    public void OnSnapshotRequest(SnapshotRequest request, long nowMs, long wallMs, Action<SnapshotResponse> respond)
+    {
+        var state = new SnapshotResponse(CanVote && !_configuration.Placement.IsSuspended)
+        {
+            Configuration = _configuration,
+            WallMs = wallMs,
+            KeyCount = _store.Totals.Keys,
+        };
+        Snapshots.Handle(request, state, nowMs, respond);
+    }
+
     private void ServeRangePage(RangePageRequest request)
     {
         if (!CanVote)
@@ -312,6 +329,7 @@ internal sealed class Replica
     {
         _nowMs = nowMs;
         _changeLog.OnTick(nowMs);
+        Snapshots.OnTick(nowMs);
         Recovery?.OnTick(nowMs);
         if (CanVote)
         {
@@ -333,12 +351,15 @@ internal sealed class Replica
     /// <returns>The output, which is the same reused instance on every call.</returns>
     public ReplicaOutput Flush(bool mayRunBulkStep = true)
     {
+        _output.Immediate.Clear();
+        _output.AfterSync.Clear();
+        _output.MustSync = false;
+        if (Snapshots.IsPaused)
+            return _output;
         if (_pageQueue.HasWork)
             _pageQueue.Step();
         if (mayRunBulkStep && HasDueBulkStep)
             RunBulkStep();
-        _output.Immediate.Clear();
-        _output.AfterSync.Clear();
         _immediate.MoveTo(_output.Immediate);
         _output.MustSync = !_isSyncing && MustSync;
         if (!_output.MustSync)
@@ -367,6 +388,7 @@ internal sealed class Replica
     private void InstallConfiguration(ConfigurationRecord record)
     {
         Invariant.That(record.Configuration.Epoch >= Epoch);
+        Snapshots.AbortPauses(); // The host must learn of the configuration before it passes another message.
         if (record.Configuration.Epoch != _configuration.Epoch)
         {
             var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
@@ -438,6 +460,7 @@ internal sealed class Replica
         ReadOnlySpan<IBulkTask?> tasks =
         [
             _bulkPageQueue,
+            Snapshots,
             canStore ? Recovery : null,
             canStore ? _antiEntropy : null,
             _ingests.HasWork && canStore && CanVote ? _ingests : null,

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Transactions;
 /// </summary>
 /// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
 /// <param name="Writes">The new states of the written keys.</param>
-/// <param name="Backups">The list of running backups that the transaction read, or null if no backup was running.</param>
+/// <param name="Backups">The list of running backups in a commit from before version 1.0, or null.</param>
 internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes, byte[]? Backups)
 {
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
@@ -25,9 +25,6 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
 
     /// <summary>The value of a slot that is new or whose attempt was aborted.</summary>
     public static readonly byte[] Empty = [NoCommit];
-
-    /// <summary>Gets the random number that a commit shares with its <see cref="ReadJournal"/> while a backup runs.</summary>
-    public ulong JournalId { get; init; }
 
     /// <summary>
     /// Gets the ID and commit slot version of the leader, the part of a cross-cell transaction that decides the outcome. If it is
@@ -62,7 +59,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         {
             var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
             var (attempt, backups) = (reader.ReadVarint(), reader.ReadOptionalBytes());
-            var journalId = backups is null ? 0 : reader.ReadFixed64();
+            if (backups is not null)
+                reader.ReadFixed64();
             (TransactionId, RecordVersion)? leader = IsCommit(slotValue)
                 ? null
                 : (TransactionId.Read(ref reader), reader.ReadVersion());
@@ -76,9 +74,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 var (kind, expiresAt) = (ValueKindBits.FromNumber(reader.ReadByte()), reader.ReadExpiry(out var leaseMs));
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
-            return Array.TrueForAll(writes, IsValid)
-                ? new CommitRecord(attempt, writes, backups) { JournalId = journalId, Leader = leader }
-                : null;
+            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes, backups) { Leader = leader } : null;
         }
         catch (MalformedBytesException)
         {
@@ -98,7 +94,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         writer.WriteVarint(Attempt);
         writer.WriteOptionalBytes(Backups);
         if (Backups is not null)
-            writer.WriteFixed64(JournalId);
+            writer.WriteFixed64(0);
         if (Leader is var (id, slotVersion))
         {
             id.Write(writer);

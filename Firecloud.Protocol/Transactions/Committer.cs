@@ -49,8 +49,6 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             foreach (var phase in new PageWriter(transaction, context).Run())
                 yield return phase;
         }
-        foreach (var phase in writers.SelectMany(JournalReads))
-            yield return phase;
         if (transaction.HasFailed || transaction.TryTimeOut())
             yield break;
         var (leader, followers) = (writers[0], writers[1..]);
@@ -77,7 +75,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private (Key, Operation) Propose(TransactionPart part, TransactionPart leader)
     {
         TransactionWrite[] writes = [.. part.Keys.Select(key => key.Write).OfType<TransactionWrite>()];
-        part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes, part.Backups) { JournalId = part.JournalId };
+        part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes, null);
         var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
         var (slot, operation) = CreateSlotWrite(part, record);
         if (Validate(writes, operation.Value!.Length) is { } error)
@@ -143,33 +141,6 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         }
     }
 
-    private IEnumerable<Phase> JournalReads(TransactionPart part)
-    {
-        if (
-            transaction.HasFailed
-            || part.Backups is not { } backups
-            || !RunningBackup.Decode(backups).Exists(backup => backup.IsJournaling)
-        )
-            yield break;
-        part.JournalId = (ulong)context.CreateRandomId();
-        var unchanged = part.Keys.FindAll(key => !key.HasChanges && !ReservedKeys.Contains(key.Key));
-        foreach (var key in unchanged.Where(key => key.IsValueDiscarded))
-            (key.NeedsValue, transaction.HasFailed) = (true, true);
-        if (transaction.HasFailed || unchanged.Count == 0)
-            yield break;
-        var puts = new Phase(ReadJournal.CreatePuts(context, unchanged, part), transaction.RemainingUntilCommitMs)
-        {
-            IsUrgent = true,
-        };
-        yield return puts;
-        if (!Array.TrueForAll(puts.Results, result => transaction.HasSucceeded(result, part.Slot!.Key, part)))
-            yield break;
-        var list = transaction.CreateCheck([], [part.Slot!.Key]);
-        yield return list;
-        if (transaction.HasSucceeded(list.Results[0], part.Slot.Key, part))
-            part.Backups = ReadJournal.KeepJournaling(backups, list.Results[0].Value);
-    }
-
     // An invalid write must never commit, because its key would stay unchanged while the others change.
     private string? Validate(TransactionWrite[] writes, int commitBytes) =>
         writes
@@ -200,7 +171,6 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             if (part.Lock is null || part.Outcome == ResultKind.Unknown)
                 continue;
             var commit = part.Outcome == ResultKind.Done ? part.Proposal : null;
-            part.ReusesSlot &= commit?.Backups is null; // A running backup needs the commit.
             var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
             requests.AddRange(CommitRecord.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
         }

@@ -39,11 +39,11 @@ internal static class SlotCleaner
                 if (Array.Exists(gets.Results, r => r is not ({ Kind: ResultKind.Done } or { Reason: RefusalCode.BadRequest })))
                     yield break;
             }
-            if (commit.Backups is not null)
+            if (RunningBackup.HasUnsupported(commit.Backups))
             {
                 var backups = new Phase([(TransactionKeys.ForBackupList(slot.Shard(shards)), Operation.Get)], TimeoutMs);
                 yield return backups;
-                if (!backups.IsDone || RunningBackup.AnyNeeds(backups.Results[0].Value, commit))
+                if (!backups.IsDone || backups.Results[0].Value is not null)
                     yield break;
             }
         }

@@ -34,7 +34,6 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private int _lockExtensionMs;
     private bool _mayLockReads = true;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
-    private Key? _backupKey; // A key whose shard must store the slot, because a backup saves only some of the cells.
     private TransactionKey? _blockedKey; // The key at which the last attempt met an older transaction.
 
     // The state of the current attempt.
@@ -161,8 +160,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         {
             if (part.Slot is { Version.IsNone: false } || !part.Keys.Exists(key => key.NeedsLock))
                 continue;
-            var isForced = _backupKey is not null && part.Keys.Exists(key => key.Key == _backupKey);
-            part.Slot = context.TakeSlot(isForced ? [_backupKey!.Value] : part.GetSlotKeys(context.MultiCellMap));
+            part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap));
             part.ReusesSlot = !part.Slot.Version.IsNone;
             if (!part.ReusesSlot)
                 (uncreated ??= []).Add(part);
@@ -255,21 +253,23 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             yield break;
         // Verify that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys
         // are checked too, because an unconditional write can overwrite a lock.
-        var lists = GetBackupLists();
-        var check = CreateCheck(all, lists.Select(list => list.Key));
-        if (check.Requests.Count > 0)
-        {
-            yield return check;
-            OnChecked(all, check);
-            OnBackupListsRead(lists, check.Results.AsSpan(all.Length));
-        }
-        // If a backup is running, validate again. This commit overrides the values that the backup scans, so no key may have been
-        // overwritten before the backup started. The first check raced with reading the backup list and cannot prove that.
-        if (HasFailed || _parts.TrueForAll(part => part.Backups is null))
+        var writers = _parts.FindAll(part => part.Keys.Exists(key => key.MayWrite));
+        var check = CreateCheck(all, writers.Select(part => part.Slot!.Key));
+        if (check.Requests.Count == 0)
             yield break;
-        var recheck = CreateCheck(all, []);
-        yield return recheck;
-        OnChecked(all, recheck);
+        yield return check;
+        OnChecked(all, check);
+        for (var i = 0; i < writers.Count; i++)
+        {
+            var (slot, list) = (writers[i].Slot!.Key, check.Results[all.Length + i]);
+            if (!HasSucceeded(list, slot, writers[i]) || !RunningBackup.HasUnsupported(list.Value))
+                continue;
+            // That backup could save a part of this transaction. Without its entry, it fails instead.
+            var removal = Operation.CompareAndSet(list.Version, null);
+            var cancel = new Phase([(context.GetBackupList(slot), removal)], RemainingUntilCommitMs) { IsUrgent = true };
+            yield return cancel;
+            HasSucceeded(cancel.Results[0], slot, writers[i]);
+        }
     }
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
@@ -323,39 +323,6 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
         if (hasLostLock)
             OnAbortedByOwner();
-    }
-
-    // Returns a key from each shard whose list of backups a part must read. The first key of a part is its slot.
-    private List<(TransactionPart Part, Key Key)> GetBackupLists()
-    {
-        List<(TransactionPart, Key)> lists = [];
-        foreach (var part in _parts)
-        {
-            if (!part.Keys.Exists(key => key.MayWrite))
-                continue;
-            lists.Add((part, part.Slot!.Key));
-            if (context.MultiCellMap is { } map)
-                lists.AddRange(part.GetKeysOfOtherCells(map).Select(key => (part, key)));
-        }
-        return lists;
-    }
-
-    private void OnBackupListsRead(List<(TransactionPart Part, Key Key)> lists, ReadOnlySpan<OperationResult> results)
-    {
-        for (var i = 0; i < lists.Count; i++)
-        {
-            var (part, key) = lists[i];
-            var isOfSlot = key == part.Slot!.Key;
-            if (!HasSucceeded(results[i], key, isOfSlot ? part : null) || HasFailed)
-                continue;
-            if (isOfSlot)
-                part.Backups = results[i].Value;
-            else if (RunningBackup.Decode(results[i].Value).Exists(other => IsMissedBy(part, other)))
-                (_backupKey, HasFailed) = (key, true);
-        }
-
-        static bool IsMissedBy(TransactionPart part, RunningBackup backup) =>
-            backup.IsJournaling && RunningBackup.Find(part.Backups, backup.Id) == default;
     }
 
     // Fails the attempt if a step did not succeed. A refusal ends the transaction, which cannot have written anything yet. The

@@ -16,9 +16,6 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets or sets a value indicating whether the host must keep the value that it reads.</summary>
     public bool NeedsValue { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether the value in <see cref="Read"/> was dropped to save memory.</summary>
-    public bool IsValueDiscarded { get; set; }
-
     /// <summary>Gets the state of the key at the instant of the transaction, including its version and expiration.</summary>
     public OperationResult Read { get; private set; }
 

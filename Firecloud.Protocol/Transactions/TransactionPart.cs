@@ -24,12 +24,6 @@ internal sealed class TransactionPart(int id)
 
     public TransactionLock? Lock { get; set; }
 
-    /// <inheritdoc cref="CommitRecord.Backups"/>
-    public byte[]? Backups { get; set; }
-
-    /// <inheritdoc cref="CommitRecord.JournalId"/>
-    public ulong JournalId { get; set; }
-
     /// <summary>Gets or sets the commit that the attempt proposes, or null if the part writes nothing.</summary>
     public CommitRecord? Proposal { get; set; }
 
@@ -49,8 +43,4 @@ internal sealed class TransactionPart(int id)
         (bool, bool, bool) GetRank(TransactionKey key) =>
             (map.Locate(key.Key).Cell != id, !key.MayWrite, map.Locate(key.Key).Source is not null);
     }
-
-    /// <summary>Returns one key that may be written from each cell other than the cell of the slot.</summary>
-    public IEnumerable<Key> GetKeysOfOtherCells(ClusterMap map) =>
-        Keys.Where(key => key.MayWrite).Select(key => key.Key).Prepend(Slot!.Key).DistinctBy(key => map.Locate(key).Cell).Skip(1);
 }

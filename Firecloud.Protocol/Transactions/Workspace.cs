@@ -207,14 +207,14 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         if (!result.ValueKnown || !_entries.TryGetValue(key, out var entry))
             return result;
         var bytes = result.Value?.Length ?? 0;
-        entry.IsValueDiscarded = !entry.NeedsValue && bytes >= MinDiscardedBytes;
-        var keptBytes = entry.IsValueDiscarded ? 0 : bytes;
+        var isDiscarded = !entry.NeedsValue && bytes >= MinDiscardedBytes;
+        var keptBytes = isDiscarded ? 0 : bytes;
         if (keptBytes != entry.ReadBytes)
         {
             (_readBytes, entry.ReadBytes) = (_readBytes + keptBytes - entry.ReadBytes, keptBytes);
             ReadFailure ??= payer.ChargeReads(_readBytes);
         }
-        return entry.IsValueDiscarded || (ReadFailure is not null && bytes > 0) ? result with { Value = [] } : result;
+        return isDiscarded || (ReadFailure is not null && bytes > 0) ? result with { Value = [] } : result;
     }
 
     /// <summary>Discards all changes and guesses, and keeps only the given keys.</summary>

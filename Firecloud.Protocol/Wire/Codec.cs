@@ -369,6 +369,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.Ingest);
                 CellCodec.Write(writer, m);
                 break;
+            case SnapshotRequest m:
+                WriteHeader(MessageKind.SnapshotRequest);
+                SnapshotCodec.Write(writer, m);
+                break;
+            case SnapshotResponse m:
+                WriteHeader(MessageKind.SnapshotResponse);
+                SnapshotCodec.Write(writer, m);
+                break;
             case IngestAck m:
                 WriteHeader(MessageKind.IngestAck);
                 CellCodec.Write(writer, m);
@@ -456,6 +464,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.SubscriptionReport => PublishCodec.ReadReport(ref reader),
             MessageKind.CellRequest => CellCodec.ReadRequest(ref reader),
             MessageKind.MapUpdate => CellCodec.ReadMapUpdate(ref reader),
+            MessageKind.SnapshotRequest => SnapshotCodec.ReadRequest(ref reader),
+            MessageKind.SnapshotResponse => SnapshotCodec.ReadResponse(ref reader),
             MessageKind.Ingest => CellCodec.ReadIngest(ref reader),
             MessageKind.IngestAck => CellCodec.ReadIngestAck(ref reader),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationCodec.Read(ref reader)),

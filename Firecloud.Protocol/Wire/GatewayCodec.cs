@@ -185,15 +185,12 @@ internal static class GatewayCodec
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
                 | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
-                | (operation.IsRestore || !operation.MissingShards.IsEmpty ? IsForLostCell : 0)
+                | (operation.IsRestore ? IsForLostCell : 0)
             )
         );
         writer.WriteOptionalBytes(operation.Value);
         switch (operation.Kind)
         {
-            case OperationKind.Get when operation.MissingShards.Bits is { } bits:
-                writer.WriteBytes(bits);
-                break;
             case OperationKind.Put:
                 writer.WriteSigned(operation.ExpiresAt);
                 if (operation.IsRestore)
@@ -302,8 +299,6 @@ internal static class GatewayCodec
         }
         if ((flags & IsForLostCell) == 0)
             return operation;
-        if (kind == OperationKind.Get)
-            return operation with { MissingShards = new ShardSet(reader.ReadBytes()) };
         if (kind == OperationKind.Put && reader.TryReadVersion(out var saved, allowsAnyMember: true))
             return operation with { IsRestore = true, ExpectedVersion = saved };
         validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";

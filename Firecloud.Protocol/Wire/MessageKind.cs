@@ -209,4 +209,10 @@ internal enum MessageKind : byte
 
     /// <summary>The acknowledgement of ingested records. See <see cref="Messages.IngestAck"/>.</summary>
     IngestAck = 57,
+
+    /// <summary>A backup's request to a replica. See <see cref="Messages.SnapshotRequest"/>.</summary>
+    SnapshotRequest = 61,
+
+    /// <summary>A replica's response to a backup. See <see cref="Messages.SnapshotResponse"/>.</summary>
+    SnapshotResponse = 62,
 }

@@ -328,11 +328,11 @@ internal static class RangeCodec
         };
     }
 
-    private static void Write(ByteWriter writer, KeyInterval interval)
+    public static void Write(ByteWriter writer, KeyInterval interval)
     {
         writer.WriteBytes(interval.Start);
         writer.WriteOptionalBytes(interval.End);
     }
 
-    private static KeyInterval ReadInterval(ref ByteReader reader) => new(reader.ReadBytes(), reader.ReadOptionalBytes());
+    public static KeyInterval ReadInterval(ref ByteReader reader) => new(reader.ReadBytes(), reader.ReadOptionalBytes());
 }

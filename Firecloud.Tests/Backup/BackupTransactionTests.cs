@@ -1,4 +1,4 @@
-// Tests that a backup of a running cluster contains no partial transaction (docs/internals/backups.md).
+// Tests that a backup of a running cluster is a snapshot (docs/internals/backups.md).
 using System.Globalization;
 using System.Text;
 using Firecloud.Actors.Access;
@@ -9,6 +9,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -33,7 +34,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Backup_contains_entire_transactions_when_they_commit_during_the_scan(bool movesMaster)
+    public async Task Backup_omits_entire_transactions_when_they_commit_during_the_scan(bool movesMaster)
     {
         await SetBalancesAsync(100, 100, 0, 100, 0, 100);
         var summary = await BackUpAsync(async () =>
@@ -53,76 +54,42 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
             var keys = reader.ReadRecords().Select(record => Encoding.UTF8.GetString(record.Key)).ToArray();
             Assert.Equal(keys.Order(StringComparer.Ordinal), keys);
         }
-        Assert.Equal(new[] { 70, 0, 100, 130, 100, 0 }, await RestoreAsync(summary.File));
+        Assert.Equal(new[] { 100, 100, 0, 100, 0, 100 }, await RestoreAsync(summary.File));
         Assert.Null(await ReadListAsync());
     }
 
     [Fact]
-    public async Task Backup_contains_the_single_key_writes_that_a_contained_transaction_has_read()
+    public async Task Backup_contains_no_write_without_the_writes_that_completed_before_it()
     {
         await SetBalancesAsync(1, 1, 0, 1, 1, 0);
-        var summary = await BackUpAsync(async () =>
+        var summary = await BackUpAsync(() => SetBalancesAsync(7, 0, 7, 7, 0, 7));
+        Assert.Equal(new[] { 1, 1, 0, 1, 1, 0 }, await RestoreAsync(summary.File));
+    }
+
+    [Fact]
+    public async Task Backup_starts_over_when_a_restart_has_lost_its_snapshot()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        await client.PutAsync("a", new byte[10_000]);
+        var restart = new Interruption(async () =>
         {
-            await Client.PutAsync("a0", "7");
-            await Client.DeleteAsync("a1");
-            await Client.TransactAsync(async transaction =>
-            {
-                transaction.Put("z0", (await transaction.GetAsync("a0"))!.Value);
-                if (await transaction.GetAsync("a1") is null)
-                    transaction.Delete("z1");
-            });
+            await client.PutAsync("b", "later");
+            await cluster.CrashAsync(0);
+            cluster.StartNode(0);
+            await cluster.UntilAsync(0, status => status.State == "voting");
         });
-        Assert.Equal(new[] { 7, 0, 0, 7, 0, 0 }, await RestoreAsync(summary.File));
+        var summary = await FirecloudBackup.BackupAsync(client, _directory, restart);
+        Assert.Equal((2, Assert.Single(Directory.GetFiles(_directory))), (summary.Records, summary.File));
     }
 
     [Fact]
-    public void Commit_omits_a_backup_that_stopped_recording_before_the_reads_were_stored()
+    public async Task Node_forwards_a_snapshot_request_to_another_member()
     {
-        var (stopped, recording) = (
-            new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1),
-            new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1)
-        );
-        var after = RunningBackup.Encode([
-            stopped with
-            {
-                State = BackupState.Collecting,
-            },
-            recording,
-            new(Guid.NewGuid(), BackupState.Recording, 1),
-        ]);
-        var kept = ReadJournal.KeepJournaling(RunningBackup.Encode([stopped, recording])!, after);
-        Assert.Equal([recording], RunningBackup.Decode(kept));
-    }
-
-    [Fact]
-    public void Journal_includes_a_stopping_commit_and_its_reads_only_if_a_recorded_commit_depends_on_it()
-    {
-        var id = Guid.NewGuid();
-        var journal = new BackupJournal(id, new SizeLimits(100, 100));
-        Add(BackupState.Recording, journalId: 1, attempt: 1, sequence: 5, "a");
-        Add(BackupState.Stopping, journalId: 2, attempt: 1, sequence: 4, "a", "written");
-        Add(BackupState.Stopping, journalId: 2, attempt: 0, sequence: 4, "read");
-        Add(BackupState.Stopping, journalId: 3, attempt: 1, sequence: 3, "read", "indirect");
-        Add(BackupState.Stopping, journalId: 4, attempt: 1, sequence: 6, "a", "later");
-        Add(BackupState.Stopping, journalId: 5, attempt: 0, sequence: 1, "a");
-        Add(BackupState.Stopping, journalId: 5, attempt: 1, sequence: 1, "unrelated");
-
-        var writes = journal.Complete().Select(write => $"{write.Key} {write.Version.Sequence}");
-        Assert.Equal(["a 5", "indirect 3", "read 4", "written 4"], writes.Order(StringComparer.Ordinal));
-
-        void Add(BackupState state, ulong journalId, ulong attempt, ulong sequence, params string[] keys)
-        {
-            var all = keys.Select(key => new TransactionWrite(
-                new Key(key),
-                Make.Version(1, sequence),
-                [1],
-                ValueKind.String,
-                0,
-                0
-            ));
-            var list = RunningBackup.Encode([new RunningBackup(id, state, 1)]);
-            journal.Add(new CommitRecord(attempt, [.. all], list) { JournalId = journalId }.Encode());
-        }
+        var probe = Codec.AnyCluster.Encode(new SnapshotRequest(SnapshotStep.Probe, 1, 0, KeyInterval.All));
+        var request = new ForwardRequest(bank.Cluster.GetEndpoint(2), probe);
+        var response = await Client.Nodes.RequestAsync(bank.Cluster.GetEndpoint(1), ActorNames.Clients, request, Timeout);
+        Assert.IsType<SnapshotResponse>(response);
     }
 
     [Fact]
@@ -168,18 +135,17 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     public async Task Registration_fails_when_an_earlier_attempt_has_restored_its_entry()
     {
         await using var registration = new BackupRegistration(Client, [0]);
-        await registration.StartRecordingAsync(default);
-        await WriteListAsync([new RunningBackup(registration.Id, BackupState.Starting, long.MaxValue, Attempt: 0)]);
+        await registration.StartAsync(default);
+        await WriteListAsync([new RunningBackup(registration.Id, long.MaxValue, Attempt: 0)]);
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => registration.RenewAsync(default));
     }
 
     [Fact]
     public async Task Registration_renews_its_lease_and_removes_the_entries_of_dead_backups()
     {
-        await WriteListAsync([new RunningBackup(Guid.NewGuid(), BackupState.Recording, ExpiresAt: 1)]);
+        await WriteListAsync([new RunningBackup(Guid.NewGuid(), ExpiresAt: 1)]);
         await using var registration = new BackupRegistration(Client, [0, 7]) { RenewalInterval = TimeSpan.FromMilliseconds(10) };
-        await registration.StartRecordingAsync(default);
-        await registration.StopRecordingAsync(default);
+        await registration.StartAsync(default);
         var first = await Client.RunAsync(ListKey, Operation.Get with { ReturnsExpiry = true }, Timeout, default);
         Assert.Equal(BackupRegistration.LifetimeMs, first.LeaseMs);
 
@@ -190,7 +156,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
             await Task.Delay(10, timeout.Token);
             entry = Assert.Single(RunningBackup.Decode(await ReadListAsync()));
         } while (entry == RunningBackup.Decode(first.Value)[0]);
-        Assert.Equal((registration.Id, BackupState.Collecting), (entry.Id, entry.State));
+        Assert.Equal(registration.Id, entry.Id);
     }
 
     [Theory]
@@ -199,11 +165,8 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     [InlineData(false, true, true)]
     public void SlotCleaner_keeps_a_commit_only_while_the_backup_that_recorded_it_runs(bool wasRecording, bool runs, bool deletes)
     {
-        var backup = new RunningBackup(Guid.NewGuid(), wasRecording ? BackupState.Recording : BackupState.Collecting, 1);
-        var commit = new CommitRecord(1, [], RunningBackup.Encode([backup]));
-        var list = RunningBackup.Encode([
-            new RunningBackup(runs ? backup.Id : Guid.NewGuid(), runs ? BackupState.Collecting : BackupState.Recording, 1),
-        ]);
+        var commit = new CommitRecord(1, [], CreateList(wasRecording));
+        var list = runs ? CreateList(isRecording: false) : null;
         var hasDeleted = false;
         foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, 4, Rules.Protocol))
         {
@@ -217,23 +180,24 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public void Transaction_does_not_commit_when_it_loses_a_lock_before_it_reads_a_running_backup()
+    public void Transaction_removes_a_backup_that_relies_on_a_journal_before_it_commits()
     {
         var context = new TransactionContext(() => 0, () => 1, () => new SizeLimits(100, 100), () => Make.Map(4));
-        var list = RunningBackup.Encode([new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1)]);
         var transaction = new Transaction(context, [new TransactionKey(new Key("k"), mayWrite: true)], 1000, 1);
-        var hasReadList = false;
-        foreach (var phase in transaction.Run().TakeWhile(_ => transaction.Attempts < 2))
+        var (result, hasRemoved) = (Done(CreateList(isRecording: true)) with { Version = Make.Version(1, 1) }, false);
+        foreach (var phase in transaction.Run().TakeWhile(phase => phase != Phase.Evaluation))
         {
-            Assert.NotSame(Phase.Evaluation, phase);
-            var outcome =
-                hasReadList && phase.Requests[0].Operation.Kind == OperationKind.Check ? Outcome.NotMatched : Outcome.Applied;
-            var result = Done(list) with { Outcome = outcome, Version = new RecordVersion(new Ballot(1, 1, 0, 0), 1) };
             phase.Results = [.. phase.Requests.Select(_ => result)];
-            hasReadList |= phase.Requests.Any(request => TransactionKeys.IsBackupList(request.Key));
+            hasRemoved |= phase.Requests.Any(request =>
+                TransactionKeys.IsBackupList(request.Key) && request.Operation.DeletesKey
+            );
         }
-        Assert.Equal(2, transaction.Attempts);
+        Assert.True(hasRemoved);
     }
+
+    [Fact]
+    public async Task Node_refuses_to_register_a_backup_that_relies_on_a_journal() =>
+        Assert.Contains("too old", (await Client.RunAsync(ListKey, Operation.Put(CreateList(true)), Timeout, default)).Message);
 
     [Theory]
     [InlineData("own:key", true)]
@@ -253,6 +217,9 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         );
         Assert.Equal(isAllowed, caller.GetDenial(request) is null);
     }
+
+    // The state follows the ID. Only a client from before version 1.0 uses the state 2.
+    private static byte[] CreateList(bool isRecording) => [.. new byte[16], (byte)(isRecording ? 2 : 4), .. new byte[12]];
 
     private static OperationResult Done(byte[]? value) => new(ResultKind.Done) { Outcome = Outcome.Applied, Value = value };
 

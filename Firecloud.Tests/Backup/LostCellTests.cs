@@ -89,15 +89,6 @@ public sealed class LostCellTests : IDisposable
             Assert.Equal("old", (await client.GetAsync(key))?.Text);
     }
 
-    [Fact]
-    public void Partial_backup_fails_if_a_missing_shard_has_joined_the_saved_ones()
-    {
-        BackupScope.CheckSeparated(SampleMaps.CreateSealedMap(), [SampleMaps.MovedShard]);
-        Assert.Throws<FirecloudRefusedException>(() =>
-            BackupScope.CheckSeparated(SampleMaps.CreateMap(), [SampleMaps.MovedShard])
-        );
-    }
-
     private static Task<FirecloudClient> ConnectAsync(InProcessCluster cluster, int node) =>
         FirecloudClient.ConnectAsync([cluster.GetEndpoint(node)], new FirecloudClientOptions { OperationTimeout = Timeout });
 

@@ -49,7 +49,7 @@ public sealed class TreeTransferTests
     public void Restore_commits_only_if_its_registration_exists_after_it_has_locked_the_key(int? listedAttempt)
     {
         var (restore, list) = (new TreeRestore(_store.Context, Key), _store.Context.GetBackupList(Key));
-        var entry = new RunningBackup(Guid.NewGuid(), BackupState.Collecting, 1, Attempt: 2);
+        var entry = new RunningBackup(Guid.NewGuid(), 1, Attempt: 2);
         _store.Values[list] = (RunningBackup.Encode([entry]), default);
         _store.Intercept = (_, operation) =>
         {

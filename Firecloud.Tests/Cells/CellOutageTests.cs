@@ -1,8 +1,6 @@
 using Firecloud.Client;
-using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
-using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -29,7 +27,6 @@ public sealed class CellOutageTests
         await cluster.StartRespServerAsync(node);
         await using var redis = await cluster.ConnectAsync(node);
         Assert.DoesNotContain(await RunPipelineAsync(redis), reply => reply[0] == '-');
-        await AssertPartialBackupSeesCommitAsync(cluster, client, 1 - down, lost[0], healthy[0]);
 
         using var stop = new CancellationTokenSource();
         var writers = Task.WhenAll(healthy[..8].Chunk(2).Select(WriteUntilStoppedAsync));
@@ -72,33 +69,6 @@ public sealed class CellOutageTests
             Array.ForEach(keys, key => transaction.Put(key, "v"));
             return Task.CompletedTask;
         });
-
-    // The transaction would choose the shard of its first key for its slot, where the backup does not look.
-    private static async Task AssertPartialBackupSeesCommitAsync(
-        InProcessCluster cluster,
-        FirecloudClient client,
-        int cell,
-        params string[] keys
-    )
-    {
-        var map = cluster.GetMap();
-        await using var registration = new BackupRegistration(client, [.. map.GetShards(cell)]);
-        await registration.StartRecordingAsync(default);
-        var name = UInt128.One;
-        var context = new TransactionContext(() => 0, () => ++name, () => new SizeLimits(100, 100), () => map);
-        var transaction = new Transaction(context, [.. keys.Select(key => new TransactionKey(new Key(key), true))], 20_000, 1);
-        var commits = new List<(int Cell, BackupState State)>();
-        foreach (var phase in transaction.Run())
-        {
-            if (phase == Phase.Evaluation)
-                Assert.All(transaction.Keys, key => key.Run(Operation.Put([1]), 100));
-            else
-                await client.Transactions.RunAsync([phase], null, default);
-            if (phase.Requests is [var (slot, write)] && CommitRecord.Decode(write.Value) is { } commit)
-                commits.Add((map.Locate(slot).Cell, RunningBackup.Find(commit.Backups, registration.Id).State));
-        }
-        Assert.Equal([(cell, BackupState.Recording)], commits.Distinct());
-    }
 
     private static Task<string[]> RunPipelineAsync(RespTestClient redis) =>
         redis.PipelineAsync([.. Keys.Select((key, i) => i % 2 == 0 ? new[] { "GET", key } : ["SET", key, "1"])]);

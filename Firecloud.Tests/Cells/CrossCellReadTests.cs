@@ -41,11 +41,10 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     }
 
     [Fact]
-    public async Task Backup_includes_concurrent_transactions_and_can_be_restored_during_a_shard_move()
+    public async Task Backup_omits_later_transactions_and_can_be_restored_during_a_shard_move()
     {
         var cluster = shared.Cluster;
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(6));
-        // The transactions commit after the backup has read their keys, so only the journal contains their writes.
         var transactions = new OnFirstReport(() => Task.WhenAll(Keys[..24].Chunk(2).Select(pair => WriteAsync(client, pair))));
 
         var summary = await FirecloudBackup.BackupAsync(client, _directory, transactions);
@@ -53,7 +52,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         using (var reader = new BackupReader(summary.File))
         {
             var saved = reader.ReadRecords().Select(r => (Encoding.UTF8.GetString(r.Key), Encoding.UTF8.GetString(r.Value)));
-            Assert.Equal(Keys.Select((key, i) => (key, i < 24 ? "journal" : "v")), saved.ToArray());
+            Assert.Equal(Keys.Select(key => (key, "v")), saved.ToArray());
         }
         Assert.Equal(cluster.GetMap().ClusterId, summary.Header.ClusterId);
         Assert.True(summary.HighestEpoch >= cluster.RunningNodes.Max(node => cluster.Node(node).Configuration.Epoch));
@@ -131,7 +130,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
             .TransactAsync(transaction =>
             {
                 foreach (var key in keys)
-                    transaction.Put(key, "journal");
+                    transaction.Put(key, "later");
                 return Task.FromResult(true);
             });
 

@@ -202,9 +202,9 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Pull_restore_and_partial_read_require_the_secret_of_the_members()
+    public void Pull_and_restore_require_the_secret_of_the_members()
     {
-        Operation[] operations = [Operation.Pull(5), Restore(1), Operation.Get with { MissingShards = ShardSet.Of([0]) }];
+        Operation[] operations = [Operation.Pull(5), Restore(1)];
         foreach (var request in operations.Select(operation => Make.Request(1, operation)))
         {
             Assert.NotNull(new Caller(new Principal("user", AccessLevel.Write, []), default).GetDenial(request));

@@ -94,6 +94,7 @@ public sealed class NetworkTests
         [
             [Codec.Format, (byte)MessageKind.RangePageRequest, .. new byte[8]],
             [Codec.Format, (byte)MessageKind.AdminRequest, .. new byte[8]],
+            new Codec(2, 1).Encode(new SnapshotRequest(SnapshotStep.Probe, 1, 0, KeyInterval.All)),
             new Codec(2, 1).Encode(new StatusRequest(), clusterId: 1),
             .. Enumerable.Repeat<byte[]>([.. statusRequest, .. new byte[100]], 64),
         ];

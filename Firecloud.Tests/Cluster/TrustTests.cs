@@ -59,6 +59,9 @@ public sealed class TrustTests
         }
         await using (var member = await ConnectAsync(node, MemberSecret))
         {
+            var saved = new List<BackupRecord>();
+            Assert.Null(await new SnapshotReader(member, default, default).ReadAsync(saved.Add));
+            Assert.Single(saved);
             using var lines = new MemoryStream();
             Assert.Equal(1, await FirecloudLines.ExportAsync(member, lines));
             Assert.False((await member.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(5))).Done);

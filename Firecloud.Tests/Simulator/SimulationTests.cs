@@ -180,6 +180,17 @@ public sealed class SimulationTests
         Assert.True(Enum.GetNames<TreeEvent>().All(name => coverage.Counts[name] > 0), $"Coverage is too low: {coverage}");
     }
 
+    [Fact]
+    public void Simulation_finds_that_every_backup_is_a_snapshot()
+    {
+        foreach (var swarm in BackupSwarms.All)
+        {
+            var results = Enumerable.Range(0, 20).Select(seed => new Simulation((ulong)seed, swarm).Run()).ToList();
+            Assert.All(results, result => Assert.True(result.IsOk, result.IsOk ? "" : result.Report()));
+            Assert.InRange(results.Sum(result => result.Simulation.Transactions!.CheckedSnapshots), 10, int.MaxValue);
+        }
+    }
+
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 

@@ -229,6 +229,21 @@ internal static class GoldenMessages
         ),
         ("cleanup request", new CleanupRequest(), "0135 0000000000000000"),
         ("status request", new StatusRequest(), "0108 0000000000000000"),
+        (
+            "snapshot request",
+            new SnapshotRequest(SnapshotStep.Pause, 7, 9, KeyInterval.All),
+            "013D 0000000000000000 02 0700000000000000 09 00 00"
+        ),
+        (
+            "snapshot response",
+            new SnapshotResponse(true)
+            {
+                WallMs = 1,
+                KeyCount = 2,
+                Last = new Key("k"),
+            },
+            "013E 0000000000000000 05 02 04 00 016B"
+        ),
         ("forward request", new ForwardRequest("a:1", [1, 8]), "012A 0000000000000000 03613A31 020108"),
         ("status reply", new StatusReply("{}"u8.ToArray()), "0109 0000000000000000 027B7D"),
         ("configuration request", new ConfigurationRequest(), "010A 0000000000000000"),

@@ -197,6 +197,20 @@ internal sealed class RandomMessages(Random random)
             ),
             MessageKind.CellRequest or MessageKind.MapUpdate or MessageKind.Ingest or MessageKind.IngestAck =>
                 CellMessageSamples.Next(kind, random),
+            MessageKind.SnapshotRequest => new SnapshotRequest(
+                (SnapshotStep)random.Next(1, 6),
+                NextUInt64(),
+                random.Next(),
+                Interval()
+            ),
+            MessageKind.SnapshotResponse => new SnapshotResponse(NextBool())
+            {
+                Configuration = NextBool() ? RandomConfigurations.Next(random, Epoch).Configuration : null,
+                WallMs = random.NextInt64(),
+                KeyCount = random.Next(),
+                Records = RandomArray(RandomKeyedRecord),
+                Last = NextBool() ? Key() : null,
+            },
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(RandomConfigurations.Next(random, Epoch)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(

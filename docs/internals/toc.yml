@@ -8,7 +8,7 @@
   href: command-groups.md
 - name: Collections
   href: collections.md
-- name: Backups and transactions
+- name: Backups
   href: backups.md
 - name: Lua sandbox
   href: lua.md

@@ -122,18 +122,8 @@ internal record Operation
     /// <summary>Gets a value indicating whether a put or delete is bulk work, which yields to the requests of clients.</summary>
     public bool IsBulk { get; init; }
 
-    /// <summary>
-    /// Gets the shards that a partial backup omits. Its gets do not wait for a lock whose commit slot is in one of them. The set
-    /// is stored in <see cref="Expected"/>, so that other operations need no memory for it.
-    /// </summary>
-    public ShardSet MissingShards
-    {
-        get => IsGet ? new ShardSet(Expected) : default;
-        init => Expected = value.Bits;
-    }
-
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
-    public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore || !MissingShards.IsEmpty;
+    public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore;
 
     /// <summary>Gets the lease duration in milliseconds, or 0 if the operation sets no lease.</summary>
     internal long LeaseMs => IsLease ? ExpiresAt : 0;

@@ -1,4 +1,3 @@
-using Firecloud.Client.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -19,7 +18,7 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
 {
     private const int TimeoutMs = SimOptions.HealedTimeoutMs;
 
-    private readonly RunningBackup _entry = new(new Guid(simulation.Random.Next(), 1, 1, new byte[8]), default, long.MaxValue, 1);
+    private readonly RunningBackup _entry = new(new Guid(simulation.Random.Next(), 1, 1, new byte[8]), long.MaxValue, 1);
     private readonly long _calledAt = simulation.Workload.NextTimestamp();
     private readonly Dictionary<Key, (byte[]? Value, ValueKind Kind, long ExpiresAt)> _records = [];
     private string? _defect;
@@ -34,14 +33,13 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
     /// <summary>Returns the phases of a backup, which must find every page unless it loses its registration.</summary>
     public IEnumerable<Phase> Save()
     {
-        var verification = Advance(BackupState.Collecting);
+        var verification = SetEntry(expectedEntries: 1);
+        var snapshot = new SimSnapshot(simulation, timeoutMs: 10);
         var ending =
             simulation.Rules.Pages is BackupEndsBeforePages
-                ? Run(verification, Unregister(), ReadCollections())
-                : Run(ReadCollections(), verification);
-        var start = Run(Register(BackupState.Starting), Advance(BackupState.Recording));
-        var stop = Run(Advance(BackupState.Stopping), Advance(BackupState.Collecting));
-        foreach (var phase in Run(start, ScanKeys(), stop, ApplyJournal(), ending))
+                ? Run(verification, Unregister(), ReadCollections(snapshot))
+                : Run(ReadCollections(snapshot), verification);
+        foreach (var phase in Run(Register(), Read(snapshot), ending))
             yield return phase;
         if (!HasFailed && _defect is not null)
             throw new InvariantViolationException($"A backup could not read a collection. {_defect}");
@@ -50,7 +48,7 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
     }
 
     /// <summary>Returns the phases that add the current contents of the collections to the history.</summary>
-    public IEnumerable<Phase> ReadUnregistered() => Run(ScanKeys(), ReadCollections(isSaved: false));
+    public IEnumerable<Phase> ReadUnregistered() => Run(ScanKeys(), ReadCollections(snapshot: null));
 
     /// <summary>Returns the phases of a restore, which protects its pages with either a registration or the key's lock.</summary>
     public IEnumerable<Phase> Restore(SimNode node, Key key)
@@ -62,7 +60,7 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
         var phases = simulation.Random.OneIn(4)
             ? Record(restore.CommitWithPages(put, builder.Pages, TimeoutMs, priority))
             : Run(
-                Register(BackupState.Collecting),
+                Register(),
                 Send(new Phase([.. builder.Pages.Select(restore.CreatePagePut)], TimeoutMs)),
                 Record(restore.CommitRegistered(put, _entry, TimeoutMs, priority))
             );
@@ -100,16 +98,14 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
         HasFailed |= !phase.IsDone;
     }
 
-    private IEnumerable<Phase> Register(BackupState state) => SetState(state, expectedEntries: 0);
+    private IEnumerable<Phase> Register() => SetEntry(expectedEntries: 0);
 
-    private IEnumerable<Phase> Advance(BackupState state) => SetState(state, expectedEntries: 1);
-
-    private IEnumerable<Phase> SetState(BackupState state, int expectedEntries) =>
+    private IEnumerable<Phase> SetEntry(int expectedEntries) =>
         UpdateLists(
             list =>
             {
                 var found = list.RemoveAll(entry => entry.Id == _entry.Id);
-                list.Add(_entry with { State = state });
+                list.Add(_entry);
                 return found == expectedEntries;
             },
             mustSucceed: true
@@ -141,24 +137,19 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
             _records[key] = (read.Value, read.ValueKind, read.ExpiresAt);
     }
 
-    private IEnumerable<Phase> ApplyJournal()
+    private IEnumerable<Phase> Read(SimSnapshot snapshot)
     {
-        var (gets, journal) = (CreateGets(workload.Invariants.Slots), new BackupJournal(_entry.Id, workload.Options.Limits));
-        yield return gets;
-        HasFailed |= !gets.IsDone;
-        foreach (var value in gets.Results.Select(result => result.Value).OfType<byte[]>())
-            journal.Add(value);
-        foreach (var write in journal.Complete().Where(write => _records.ContainsKey(write.Key)))
-        {
-            _records[write.Key] = (write.Value, write.ValueKind, write.ExpiresAt);
-            workload.Count(TreeEvent.JournaledTrees, ValueKinds.IsTree(write.ValueKind) ? 1 : 0);
-        }
+        for (snapshot.Start(); !snapshot.IsFinished; )
+            yield return SimPhaseRunner.Stall;
+        HasFailed = !snapshot.IsComplete;
+        foreach (var key in workload.Keys)
+            _records[key] = (snapshot.Get(key).Value, snapshot.Get(key).ValueKind, snapshot.Get(key).ExpiresAt);
     }
 
-    // Each collection counts as a read during the backup.
-    private IEnumerable<Phase> ReadCollections(bool isSaved = true)
+    // Without a snapshot, each collection counts as a separate read.
+    private IEnumerable<Phase> ReadCollections(SimSnapshot? snapshot)
     {
-        var returnedAt = simulation.Workload.NextTimestamp();
+        var (returnedAt, reads) = (simulation.Workload.NextTimestamp(), new List<Checked.Operation>());
         while (!simulation.IsHealed && !simulation.Random.OneIn(3))
             yield return SimPhaseRunner.Stall;
         foreach (var (key, (value, kind, expiresAt)) in _records)
@@ -174,12 +165,13 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
             var members = scan?.Leaves.SelectMany(GetMembers) ?? CollectionValue.Decode(isString ? null : value, Type);
             var state = CollectionState.From(Type, members, expiresAt);
             var read = CollectionSteps.ToGet(key, isString ? CollectionState.WrongType : state.Text);
-            workload.History.Add(read with { Call = _calledAt, Return = returnedAt });
-            if (root is not { PageCount: > 0 } || !isSaved)
+            (snapshot is null ? workload.History : reads).Add(read with { Call = _calledAt, Return = returnedAt });
+            if (root is not { PageCount: > 0 } || snapshot is null)
                 continue;
             workload.Saved ??= new(state.Elements);
             workload.Count(TreeEvent.SavedTrees);
         }
+        snapshot?.Check(reads);
     }
 
     private IEnumerable<CollectionMember> GetMembers(TreeNode leaf)

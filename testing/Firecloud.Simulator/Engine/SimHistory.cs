@@ -28,15 +28,23 @@ internal static class SimHistory
         [.. source.Select(ToHistory), .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))];
 
     /// <summary>Checks the given operations together with the run's transactions, if it has any.</summary>
-    public static CheckResult Check(Simulation simulation, IReadOnlyList<ClientOperation> source, CheckerOptions? options = null)
+    public static CheckResult Check(
+        Simulation simulation,
+        IReadOnlyList<ClientOperation> source,
+        CheckerOptions? options = null
+    ) =>
+        simulation.Transactions is null
+            ? LinearizabilityChecker.Check(ToHistory(simulation, source), options)
+            : SerializabilityChecker.Check(ToTransactions(simulation, source));
+
+    /// <summary>Builds the history of a run that has transactions. Work that is in flight has an unknown outcome.</summary>
+    public static IEnumerable<HistoryTransaction> ToTransactions(Simulation simulation, IReadOnlyList<ClientOperation> source)
     {
-        var history = ToHistory(simulation, source);
-        if (simulation.Transactions is not { } transactions)
-            return LinearizabilityChecker.Check(history, options);
+        var (history, transactions) = (ToHistory(simulation, source), simulation.Transactions!);
         history.AddRange(transactions.Steps.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)));
         history.AddRange(transactions.Trees?.History ?? []);
         var all = history.Select(HistoryTransaction.Of).Concat(transactions.All.SelectMany(t => t.ToHistory()));
-        return SerializabilityChecker.Check(transactions.Groups is null ? all : GroupHistory.AddCommands(simulation, all));
+        return transactions.Groups is null ? all : GroupHistory.AddCommands(simulation, all);
     }
 
     /// <summary>

@@ -109,7 +109,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     private void SendToSelf(GetCompleted completed) =>
         simulation.Network.Send(node.Id, node.Id, completed, node.Configuration.Epoch);
 
-    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
+    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, RangeRead.KeyRead, get.TimeoutMs)
     {
         public override void Complete(in OperationResult result) => host.SendToSelf(new GetCompleted(get, result));
     }

@@ -91,6 +91,13 @@ internal sealed class SimReplica
         Flush();
     }
 
+    public void OnSnapshotRequest(SnapshotRequest request, Action<SnapshotResponse> respond)
+    {
+        _replica.OnSnapshotRequest(request, _node.ClockMs, _node.WallMs, respond);
+        Flush();
+        _node.EnsureTickingIfBusy();
+    }
+
     public void InstallConfiguration(ConfigurationRecord record)
     {
         _replica.OnConfigurationCommitted(record);
@@ -123,7 +130,8 @@ internal sealed class SimReplica
         Hub?.OnTick();
         if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0)
         {
-            if (_replica.HasDueBulkStep)
+            _replica.Snapshots.OnTick(clockMs);
+            if (_replica.HasOutput)
                 Flush();
             return;
         }

@@ -71,6 +71,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
         _store.GetRange(interval, isReverse, int.MaxValue).Where(row => !_unindexed.Contains(row.Key)).Take(maxCount);
 
+    public IStoreSnapshot CreateSnapshot() => _store.CreateSnapshot();
+
     public Ballot GetPromised(int shard) => _store.GetPromised(shard);
 
     public void SetPromised(int shard, Ballot ballot) => Write(new Entry { Shard = shard, Promised = ballot });

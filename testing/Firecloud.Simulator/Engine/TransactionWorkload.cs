@@ -27,6 +27,9 @@ internal sealed class TransactionWorkload(Simulation simulation)
 
     public IReadOnlyList<SimTransaction> All => _transactions;
 
+    /// <summary>Gets or sets the number of backups whose snapshots were complete and valid.</summary>
+    public int CheckedSnapshots { get; set; }
+
     /// <summary>Gets the connections and their command groups, or null if the run has none.</summary>
     public GroupWorkload? Groups { get; } = simulation.Options.HasGroups ? new GroupWorkload(simulation) : null;
 
@@ -52,6 +55,8 @@ internal sealed class TransactionWorkload(Simulation simulation)
         var options = simulation.Options;
         Groups?.MaybeStart();
         Trees?.MaybeStart();
+        if (_random.Chance(options.SnapshotRate))
+            new SimSnapshot(simulation, _random.Pick(10, 40, 100)).Start();
         if (_random.Chance(options.SlotCleanupRate))
             Schedule(_random.Next(4 * options.LockTimeoutMs), () => CleanSlot(null));
         if (_lastEndpoint is null || !_random.Chance(options.EndpointAffinity))

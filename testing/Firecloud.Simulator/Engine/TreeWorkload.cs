@@ -14,7 +14,6 @@ internal enum TreeEvent
     OvertakenReads,
     StoppedCollectors,
     SavedTrees,
-    JournaledTrees,
     RestoredTrees,
     RunsWithoutGarbage,
 }

@@ -10,7 +10,10 @@ internal static class PageMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =
     [
-        Create<CollectorIgnoresLock>(TreeSwarms.Races),
+        Create<CollectorIgnoresLock>(TreeSwarms.Races) with
+        {
+            CreateRules = () => new Rules { Pages = new CollectorIgnoresLock(), Transactions = new MarkedGetIgnoresLock() },
+        },
         Create<CollectorSkipsMissingPage>(TreeSwarms.Races),
         Create<CollectorSkipsFirstBackupCheck>(TreeSwarms.Backups),
         Create<CollectorSkipsSecondBackupCheck>(TreeSwarms.Backups),
@@ -26,10 +29,15 @@ internal static class PageMutants
         where T : TransactionRules, new() =>
         new(typeof(T).Name, () => new Rules { Transactions = new T() }) { PreferredSwarm = TreeSwarms.Backups };
 
-    // The get of a partial backup returns the value below a lock whose slot is in a missing shard.
     private sealed class CollectorIgnoresLock : PageRules
     {
-        public override Operation CreateRootRead() => Operation.Get with { MissingShards = ShardSet.Of([0]) };
+        public override Operation CreateRootRead() => Operation.Get with { Delta = 1 };
+    }
+
+    private sealed class MarkedGetIgnoresLock : TransactionRules
+    {
+        public override bool IsBlocked(Record record, Operation operation) =>
+            operation is not { IsGet: true, Delta: 1 } && base.IsBlocked(record, operation);
     }
 
     private sealed class CollectorSkipsMissingPage : PageRules

@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.Mutation;
 /// <summary>The faulty protocol variants that patch the source code, because no virtual rule exists to override.</summary>
 internal static class PatchedMutants
 {
-    private const string BeforeCheck = "[||]var lists = GetBackupLists();";
+    private const string BeforeCheck = "[||]var writers = _parts.FindAll(";
 
     public static IReadOnlyList<Mutant> SingleCell { get; } =
     [
@@ -378,6 +378,42 @@ all = [];
 
     public static IReadOnlyList<Mutant> SeveralCells { get; } =
     [
+        Create(
+            "SnapshotWithoutPause",
+            "A replica keeps responding after it has taken its snapshot.",
+            BackupSwarms.Writes,
+            new Patch("[|_pauses.Count > 0|]", "false")
+        ),
+        Create(
+            "SnapshotOutlivesPause",
+            "A replica keeps a snapshot whose pause has timed out.",
+            BackupSwarms.Writes,
+            new Patch("[|Discard(expiring);|]", "_pauses.Remove(expiring);")
+        ),
+        Create(
+            "SnapshotOfMinority",
+            "A backup reads one member of each cell.",
+            BackupSwarms.AllFaults,
+            new Patch("if ([|votes >= Configuration.Votes.Quorum|]) return [..", "true")
+        ),
+        Create(
+            "SnapshotIgnoresCommit",
+            "A backup saves the value below the lock of a committed transaction.",
+            BackupSwarms.AllFaults,
+            new Patch("[|FindCommit(decider) is { Leader: null }|]", "false")
+        ),
+        Create(
+            "SnapshotIgnoresLeader",
+            "A backup omits a prepared part whose leader has committed.",
+            BackupSwarms.Groups,
+            new Patch("[|FindCommit(holder)?.Leader?.Id ?? holder|]", "holder")
+        ),
+        Create(
+            "SnapshotPrefersSource",
+            "A backup prefers the record in the source of a move.",
+            BackupSwarms.Moves,
+            new Patch("[|new[] { importer, exporter }|]", "new[] { exporter, importer }")
+        ),
         Create(
             "GlobalBackupList",
             "One shard lists the running backups of all shards.",

@@ -173,6 +173,9 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that a client call is followed by the deletion of a commit slot.</summary>
     public double SlotCleanupRate { get; init; }
 
+    /// <summary>Gets the probability that the snapshot of a backup starts together with a client call.</summary>
+    public double SnapshotRate { get; init; }
+
     /// <summary>Gets the probability that the slot cleaner starts at about the same time as a commit.</summary>
     public double CommitCleanupRate { get; init; }
 

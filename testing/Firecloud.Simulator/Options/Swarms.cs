@@ -457,6 +457,7 @@ internal static class Swarms
             .. TreeSwarms.All,
             .. OutageSwarms.All,
             .. MoveSwarms.All,
+            .. BackupSwarms.All,
         ];
 
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>

@@ -1,0 +1,109 @@
+using System.Diagnostics;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Hosts a <see cref="ClusterSnapshot"/>, and reads the keys that the cluster had at one instant.</summary>
+/// <param name="client">A client that has admin rights.</param>
+/// <param name="missing">The shards to omit.</param>
+/// <param name="stop">A token that cancels the read.</param>
+internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, CancellationToken stop)
+{
+    private const int MinTimeoutMs = 100;
+    private const int MaxTimeoutMs = SnapshotServer.MaxPauseMs / 2;
+    private const int RenewalIntervalMs = SnapshotServer.LifetimeMs / 6;
+    private static readonly TimeSpan TakeTimeout = TimeSpan.FromSeconds(30);
+
+    /// <summary>Gets the highest epoch of any cell in the snapshot.</summary>
+    public uint HighestEpoch { get; private set; }
+
+    /// <summary>Gets the estimated fraction of the keys that has been read, which can exceed 1.</summary>
+    public double Fraction { get; private set; }
+
+    /// <summary>Takes a snapshot, and passes its records to an action in key order.</summary>
+    /// <returns>Null if all records were read, or the reason why the snapshot was lost.</returns>
+    /// <exception cref="FirecloudException">No snapshot could be taken.</exception>
+    public async Task<string?> ReadAsync(Action<BackupRecord> add)
+    {
+        var clock = Stopwatch.StartNew();
+        for (var timeoutMs = MinTimeoutMs; ; timeoutMs = Math.Min(2 * timeoutMs, MaxTimeoutMs))
+        {
+            var cluster = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
+            var snapshot = new ClusterSnapshot((ulong)Random.Shared.NextInt64(), cluster.Configuration, missing);
+            try
+            {
+                foreach (var round in snapshot.Take(timeoutMs))
+                    await SendAsync(round, stop).ConfigureAwait(false);
+                if (snapshot.Failure is null)
+                    return await ReadAsync(snapshot, add).ConfigureAwait(false);
+            }
+            finally
+            {
+                await SendAsync(snapshot.CreateRound(SnapshotStep.Release, timeoutMs), default).ConfigureAwait(false);
+            }
+            if (clock.Elapsed > TakeTimeout)
+            {
+                throw new FirecloudRefusedException(
+                    $"No backup was written. {snapshot.Failure} Check with 'firecloud status' that the members are voting, and "
+                        + "finish any upgrade first."
+                );
+            }
+            await Task.Delay(2 * timeoutMs, stop).ConfigureAwait(false);
+        }
+    }
+
+    private async Task<string?> ReadAsync(ClusterSnapshot snapshot, Action<BackupRecord> add)
+    {
+        var (sinceRenewal, count, total) = (Stopwatch.StartNew(), 0.0, Math.Max(1, snapshot.KeyCount));
+        HighestEpoch = snapshot.HighestEpoch;
+        foreach (var round in snapshot.Read(Add))
+        {
+            if (sinceRenewal.ElapsedMilliseconds > RenewalIntervalMs)
+            {
+                await SendAsync(snapshot.CreateRound(SnapshotStep.Resume, MaxTimeoutMs), stop).ConfigureAwait(false);
+                sinceRenewal.Restart();
+            }
+            await SendAsync(round, stop).ConfigureAwait(false);
+        }
+        return snapshot.Failure;
+
+        void Add(Key key, Record record)
+        {
+            Fraction = ++count / total;
+            // A restore would restart a sliding expiration, and so revive the key.
+            if (!Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs))
+                add(BackupRecord.From(key, record));
+        }
+    }
+
+    private async Task SendAsync(SnapshotRound round, CancellationToken cancellationToken)
+    {
+        var timeout = TimeSpan.FromMilliseconds(round.TimeoutMs);
+        round.Responses = await Task.WhenAll(round.Members.Select(RequestAsync)).ConfigureAwait(false);
+        cancellationToken.ThrowIfCancellationRequested();
+
+        async Task<SnapshotResponse?> RequestAsync(Member member)
+        {
+            try
+            {
+                var response = client.Nodes.RequestAsync(
+                    $"{member}",
+                    ActorNames.Replica,
+                    round.Request,
+                    timeout,
+                    cancellationToken
+                );
+                return await response.ConfigureAwait(false) as SnapshotResponse;
+            }
+            catch (FirecloudException)
+            {
+                return null;
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>Reads the snapshots that the members of one cell have taken in one epoch.</summary>
+/// <param name="id">The ID of the snapshots.</param>
+/// <param name="state">The response of one of the members.</param>
+/// <param name="members">The members.</param>
+internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable<Member> members)
+{
+    private const int ReadTimeoutMs = 2000;
+    private const int MaxReadAttempts = 5;
+
+    // The first members that form a quorum are read.
+    private readonly List<Member> _members = [.. members.OrderByDescending(member => GetVotes(state.Configuration!, member))];
+
+    public Configuration Configuration => state.Configuration!;
+
+    public long KeyCount => state.KeyCount;
+
+    public bool HasQuorum => ChooseQuorum() is not null;
+
+    /// <summary>Returns the rounds that read the next page of a cursor. If they fail, <see cref="HasQuorum"/> is false.</summary>
+    public IEnumerable<SnapshotRound> ReadPage(Cursor cursor)
+    {
+        for (var attempt = 1; attempt <= MaxReadAttempts && ChooseQuorum() is { } quorum; attempt++)
+        {
+            var round = new SnapshotRound(quorum, new(SnapshotStep.Read, id, 0, cursor.Unread!), attempt * ReadTimeoutMs);
+            yield return round;
+            if (round.Done.Count() == quorum.Length)
+            {
+                Merge([.. round.Done.Select(done => done.Response)], cursor);
+                yield break;
+            }
+            foreach (var (member, response) in quorum.Zip(round.Responses).Where(pair => pair.Second is not { IsDone: true }))
+            {
+                _members.Remove(member);
+                if (response is null)
+                    _members.Add(member);
+            }
+        }
+        _members.Clear();
+    }
+
+    private static int GetVotes(Configuration configuration, Member member) =>
+        configuration.Members.Select((each, slot) => each.HasSameAddress(member) ? configuration.Votes[slot] : 0).Sum();
+
+    // Takes the latest record of each key, as a Prepare does, up to the end of the shortest page.
+    private static void Merge(SnapshotResponse[] pages, Cursor cursor)
+    {
+        var end = pages.Where(page => page.Last is not null).MinBy(page => page.Last!.Value, Key.ByBytes)?.Last;
+        var (covered, positions) = (cursor.Unread!.Through(end, isReverse: false), new int[pages.Length]);
+        cursor.Unread = cursor.Unread.After(covered, isReverse: false);
+        for (Key? previous = null; TakeFirst() is { } next && covered.Contains(next.Key.Span); previous = next.Key)
+        {
+            if (next.Key != previous)
+                cursor.Records.Enqueue(next);
+        }
+
+        KeyedRecord? TakeFirst()
+        {
+            var first = -1;
+            for (var i = 0; i < pages.Length; i++)
+            {
+                if (positions[i] < pages[i].Records.Count && (first < 0 || Precedes(Peek(i), Peek(first))))
+                    first = i;
+            }
+            return first < 0 ? null : pages[first].Records[positions[first]++];
+        }
+
+        KeyedRecord Peek(int page) => pages[page].Records[positions[page]];
+    }
+
+    // Orders records by their keys, and the records of one key from the latest to the oldest.
+    private static bool Precedes(KeyedRecord left, KeyedRecord right) =>
+        left.Key == right.Key
+            ? left.Stored.Record.Version > right.Stored.Record.Version
+            : Key.ByBytes.Compare(left.Key, right.Key) < 0;
+
+    private Member[]? ChooseQuorum()
+    {
+        for (var (count, votes) = (1, 0); count <= _members.Count; count++)
+        {
+            votes += GetVotes(Configuration, _members[count - 1]);
+            if (votes >= Configuration.Votes.Quorum)
+                return [.. _members.Take(count)];
+        }
+        return null;
+    }
+
+    /// <summary>The position of a read in one cell.</summary>
+    internal sealed class Cursor(KeyInterval interval)
+    {
+        /// <summary>Gets the records that have been read but not consumed, in key order.</summary>
+        public Queue<KeyedRecord> Records { get; } = [];
+
+        /// <summary>Gets or sets the keys after those records, or null if none remain.</summary>
+        public KeyInterval? Unread { get; set; } = interval;
+    }
+}

@@ -1,0 +1,188 @@
+// The replicas take their snapshots at different times, but send nothing until all of them have one. The snapshots are therefore
+// the state that a power loss could have left at that instant, and they are read as the cluster would recover from it. See
+// docs/internals/backups.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>The state machine that takes and reads one snapshot of all cells. Its host sends the rounds.</summary>
+/// <param name="id">A new random number.</param>
+/// <param name="home">A recent configuration of any cell, which provides the addresses of the members.</param>
+/// <param name="missing">The shards that a partial backup omits.</param>
+internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet missing)
+{
+    private static readonly KeyInterval[] UserKeys =
+    [
+        new([], ReservedKeys.Interval.Start),
+        new(ReservedKeys.Interval.End!, null),
+    ];
+
+    // Each slot is read once, because two quorums can differ about a commit that was in flight.
+    private readonly Dictionary<UInt128, CommitRecord?> _slots = [];
+    private Member[] _paused = [];
+    private CellSnapshot[] _cells = [];
+    private CellSnapshot[][] _cellsByShard = [];
+
+    /// <summary>Gets the reason why the snapshot could not be taken or read, or null.</summary>
+    public string? Failure { get; private set; }
+
+    /// <summary>Gets the time of the snapshot on the slowest clock, in Unix milliseconds.</summary>
+    public long WallMs { get; private set; }
+
+    /// <summary>Gets the approximate number of keys.</summary>
+    public long KeyCount => _cells.Sum(cell => cell.KeyCount);
+
+    public uint HighestEpoch => _cells.Max(cell => cell.Configuration.Epoch);
+
+    /// <summary>Returns the rounds that take the snapshot.</summary>
+    /// <param name="timeoutMs">The time for which the paused replicas wait for the slowest one, in milliseconds.</param>
+    public IEnumerable<SnapshotRound> Take(int timeoutMs)
+    {
+        var members = home
+            .Members.Concat(home.Placement.OtherCells.SelectMany(cell => cell.Members))
+            .Where(member => member != Member.Vacant)
+            .DistinctBy(member => (member.Host, member.Port));
+        // The probe keeps handshakes and failed members from prolonging the pause.
+        var probe = new SnapshotRound([.. members], new(SnapshotStep.Probe, id, 0, KeyInterval.All), 4 * timeoutMs);
+        yield return probe;
+        if (!TryCover(probe.Done))
+            yield break;
+        _paused = [.. probe.Done.Select(done => done.Member)];
+        var pause = new SnapshotRound(_paused, new(SnapshotStep.Pause, id, 2 * timeoutMs, KeyInterval.All), timeoutMs);
+        yield return pause;
+        var resume = CreateRound(SnapshotStep.Resume, 4 * timeoutMs);
+        yield return resume;
+        if (TryCover(pause.Done.IntersectBy(resume.Done.Select(done => done.Member), done => done.Member)))
+            WallMs = pause.Done.Min(done => done.Response.WallMs);
+    }
+
+    /// <summary>Creates a round for all replicas that may have the snapshot, with which the host renews or releases it.</summary>
+    public SnapshotRound CreateRound(SnapshotStep step, int timeoutMs) =>
+        new(_paused, new(step, id, 0, KeyInterval.All), timeoutMs);
+
+    /// <summary>Returns the rounds that read the keys of users. The result is incomplete after a <see cref="Failure"/>.</summary>
+    /// <param name="add">Receives each key that has a value, in key order.</param>
+    public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)
+    {
+        return UserKeys.SelectMany(interval => Scan(interval, _cells, Visit));
+
+        IEnumerable<SnapshotRound> Visit(Key key, Record record)
+        {
+            if (missing.Contains(key, home.Shards))
+                yield break;
+            if (record.Lock is { Id: var holder })
+            {
+                foreach (var round in ReadSlot(holder.Slot))
+                    yield return round;
+                var decider = FindCommit(holder)?.Leader?.Id ?? holder;
+                foreach (var round in ReadSlot(decider.Slot))
+                    yield return round;
+                var writes = FindCommit(decider) is { Leader: null } ? FindCommit(holder)!.Writes : [];
+                var finish = TransactionStep.CreateFinish(holder, writes.FirstOrDefault(write => write.Key == key));
+                record = record.Unlock(record.Version, finish);
+            }
+            if (record.Value is not null)
+                add(key, record);
+        }
+    }
+
+    private CommitRecord? FindCommit(TransactionId attempt) =>
+        _slots[attempt.Slot] is { } stored && stored.Attempt == attempt.Attempt ? stored : null;
+
+    private IEnumerable<SnapshotRound> ReadSlot(UInt128 name)
+    {
+        var slot = TransactionKeys.ForSlot(name);
+        return _slots.TryAdd(name, null) ? Scan(new(slot.Bytes, [.. slot.Span, 0]), GetCells(slot), Visit) : [];
+
+        IEnumerable<SnapshotRound> Visit(Key _, Record record)
+        {
+            _slots[name] = CommitRecord.Decode(record.Value);
+            return [];
+        }
+    }
+
+    private IEnumerable<SnapshotRound> Scan(
+        KeyInterval interval,
+        CellSnapshot[] cells,
+        Func<Key, Record, IEnumerable<SnapshotRound>> visit
+    )
+    {
+        var cursors = Array.ConvertAll(cells, _ => new CellSnapshot.Cursor(interval));
+        while (Failure is null)
+        {
+            if (Array.FindIndex(cursors, cursor => cursor is { Records.Count: 0, Unread: not null }) is >= 0 and var empty)
+            {
+                foreach (var round in cells[empty].ReadPage(cursors[empty]))
+                    yield return round;
+                if (!cells[empty].HasQuorum)
+                    Failure = $"Too many members of cell {cells[empty].Configuration.Placement.Cell} have failed or restarted.";
+                continue;
+            }
+            if (FindFirstKey(cursors) is not { } key)
+                yield break;
+            Record? found = null;
+            for (var i = 0; i < cursors.Length; i++)
+            {
+                if (!cursors[i].Records.TryPeek(out var next) || next.Key != key)
+                    continue;
+                cursors[i].Records.Dequeue();
+                // As in a pull, the source of a move counts only if the target has no record.
+                var rank = Array.IndexOf(GetCells(key), cells[i]);
+                if (rank == 0 || (rank > 0 && found is null))
+                    found = next.Stored.Record;
+            }
+            foreach (var round in found is null ? [] : visit(key, found))
+                yield return round;
+        }
+    }
+
+    private static Key? FindFirstKey(CellSnapshot.Cursor[] cursors)
+    {
+        Key? first = null;
+        foreach (var cursor in cursors)
+        {
+            if (cursor.Records.TryPeek(out var next) && (first is null || Key.ByBytes.Compare(next.Key, first.Value) < 0))
+                first = next.Key;
+        }
+        return first;
+    }
+
+    private CellSnapshot[] GetCells(Key key) => _cellsByShard[key.Shard(home.Shards)];
+
+    private bool TryCover(IEnumerable<(Member Member, SnapshotResponse Response)> responses)
+    {
+        var quorums = responses
+            .Where(done => done.Response.Configuration is { } configuration && IsOfThisCluster(configuration))
+            .GroupBy(done => (done.Response.Configuration!.Placement.Cell, done.Response.Configuration.Epoch))
+            .Select(epoch => new CellSnapshot(id, epoch.First().Response, epoch.Select(done => done.Member)))
+            .Where(cell => cell.HasQuorum)
+            .OrderByDescending(cell => cell.Configuration.Epoch)
+            .ToList();
+        _cellsByShard = [.. Enumerable.Range(0, home.Shards).Select(shard => FindCells(quorums, shard))];
+        _cells = [.. _cellsByShard.SelectMany(cells => cells).Distinct()];
+        var gaps = _cellsByShard.Where((cells, shard) => cells.Length == 0 && !missing.Contains(shard)).Count();
+        Failure = gaps == 0 ? null : $"No quorum took a snapshot of {gaps} of the {home.Shards} shards in time.";
+        return gaps == 0;
+    }
+
+    // The map has no cluster ID until a second cell is added.
+    private bool IsOfThisCluster(Configuration other) =>
+        other.Shards == home.Shards
+        && (other.Placement.Map.IsOfSameCluster(home.Placement.Map) || other.Placement.Cell == home.Placement.Cell);
+
+    // Returns the cell that serves a shard, the target and the source of its move, or no cell.
+    private static CellSnapshot[] FindCells(List<CellSnapshot> cells, int shard)
+    {
+        if (WithRole(ShardRole.Serving).FirstOrDefault() is { } serving)
+            return [serving];
+        var moves = WithRole(ShardRole.Importing)
+            .Join(WithRole(ShardRole.Exporting), GetMove, GetMove, (importer, exporter) => new[] { importer, exporter });
+        return moves.FirstOrDefault() ?? [];
+
+        IEnumerable<CellSnapshot> WithRole(ShardRole role) => cells.Where(cell => cell.Configuration.GetRole(shard) == role);
+
+        uint GetMove(CellSnapshot cell) => cell.Configuration.Placement.Map.Shards[shard].Epoch;
+    }
+}

@@ -1,0 +1,13 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The records that a store had at one instant. Only the thread that owns the store may use a snapshot.</summary>
+internal interface IStoreSnapshot : IDisposable
+{
+    /// <summary>
+    /// Enumerates the first records of an interval in key order. A key that was created later may appear with
+    /// <see cref="StoredRecord.None"/>, which bounds the cost. The store must not change during the enumeration.
+    /// </summary>
+    IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount);
+}

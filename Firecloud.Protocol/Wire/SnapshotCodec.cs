@@ -1,0 +1,55 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Encodes and decodes the messages between a backup and the replicas.</summary>
+internal static class SnapshotCodec
+{
+    private const byte IsDone = 1;
+    private const byte HasConfiguration = 2;
+    private const byte HasLast = 4;
+
+    public static void Write(ByteWriter writer, SnapshotRequest request)
+    {
+        writer.WriteByte((byte)request.Step);
+        writer.WriteFixed64(request.Id);
+        writer.WriteInt32(request.PauseMs);
+        RangeCodec.Write(writer, request.Interval);
+    }
+
+    public static SnapshotRequest ReadRequest(ref ByteReader reader)
+    {
+        var step = (SnapshotStep)reader.ReadEnum((byte)SnapshotStep.Release);
+        return new(step, reader.ReadFixed64(), reader.ReadInt32(), RangeCodec.ReadInterval(ref reader));
+    }
+
+    public static void Write(ByteWriter writer, SnapshotResponse response)
+    {
+        var flags =
+            (response.IsDone ? IsDone : 0)
+            | (response.Configuration is null ? 0 : HasConfiguration)
+            | (response.Last is null ? 0 : HasLast);
+        writer.WriteByte((byte)flags);
+        if (response.Configuration is { } configuration)
+            ConfigurationCodec.Write(writer, new ConfigurationRecord(configuration));
+        writer.WriteSigned(response.WallMs);
+        writer.WriteSigned(response.KeyCount);
+        RecoveryCodec.Write(writer, response.Records);
+        if (response.Last is { } last)
+            writer.WriteKey(last);
+    }
+
+    public static SnapshotResponse ReadResponse(ref ByteReader reader)
+    {
+        var flags = reader.ReadFlags(IsDone | HasConfiguration | HasLast);
+        return new((flags & IsDone) != 0)
+        {
+            Configuration = (flags & HasConfiguration) != 0 ? ConfigurationCodec.Read(ref reader).Configuration : null,
+            WallMs = reader.ReadSigned(),
+            KeyCount = reader.ReadSigned(),
+            Records = RecoveryCodec.ReadRecords(ref reader),
+            Last = (flags & HasLast) != 0 ? reader.ReadKey() : null,
+        };
+    }
+}

@@ -1,0 +1,104 @@
+using System.Text;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Checked = Firecloud.TestSupport.Checker;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>
+/// Hosts the snapshot of a backup beside a random node. A restore continues the history from the end of the
+/// pause, so the snapshot must be a valid read-only transaction in the history up to that moment.
+/// </summary>
+internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
+{
+    private readonly SimNode _home = simulation.Random.Pick(simulation.Nodes);
+    private readonly long _calledAt = simulation.Workload.NextTimestamp();
+    private readonly Dictionary<Key, Record> _records = [];
+    private List<Checked.HistoryTransaction> _history = [];
+
+    public bool IsFinished { get; private set; }
+
+    public bool IsComplete { get; private set; }
+
+    public void Start() => Advance(Run().GetEnumerator());
+
+    public Record Get(Key key) => _records.GetValueOrDefault(key, Record.None);
+
+    /// <summary>Throws unless the saved strings and the given reads of collections belong to one instant.</summary>
+    public void Check(IEnumerable<Checked.Operation> collections)
+    {
+        var strings = simulation.Keys.Select(key =>
+            CollectionSteps.ToGet(key, Get(key).Value is { } value ? Encoding.ASCII.GetString(value) : null)
+        );
+        var now = simulation.Workload.NextTimestamp();
+        var read = new Checked.HistoryTransaction([.. strings, .. collections], Checked.Outcome.Done, _calledAt, now);
+        if (Checked.SerializabilityChecker.Check([.. _history, read]) is { Verdict: Checked.Verdict.Violation } result)
+            throw new InvariantViolationException($"The backup that started at {_calledAt} is not a snapshot. {result.Text}");
+    }
+
+    private IEnumerable<SnapshotRound> Run()
+    {
+        var snapshot = new ClusterSnapshot(simulation.Random.NextUInt64(), _home.Configuration, default);
+        foreach (var round in snapshot.Take(timeoutMs))
+        {
+            yield return round;
+            if (round.Request.Step == SnapshotStep.Pause)
+                _history = [.. SimHistory.ToTransactions(simulation, simulation.Workload.Operations)];
+        }
+        foreach (var round in snapshot.Read(_records.Add))
+            yield return round;
+        (IsFinished, IsComplete) = (true, snapshot.Failure is null);
+        simulation.Log?.Add($"{simulation.NowMs, 7} backup {_calledAt} ends. {snapshot.Failure}");
+        if (IsComplete)
+        {
+            Check([]);
+            simulation.Transactions!.CheckedSnapshots++;
+        }
+        yield return snapshot.CreateRound(SnapshotStep.Release, timeoutMs);
+    }
+
+    private void Advance(IEnumerator<SnapshotRound> rounds)
+    {
+        if (!rounds.MoveNext())
+            return;
+        var (round, isOver) = (rounds.Current, false);
+        var responses = new SnapshotResponse?[round.Members.Length];
+        // A host that stalls notices its timeout late, and so receives responses after other pauses have ended.
+        Schedule(Math.Min(round.TimeoutMs, 4 * timeoutMs) * simulation.Random.Pick(1, 6), End);
+        foreach (var (index, member) in round.Members.Index())
+        {
+            var node = simulation.Nodes[SimGroup.NodeOf(member)];
+            Transmit(node, () => node.Replica.OnSnapshotRequest(round.Request, response => Transmit(node, () => Add(response))));
+
+            void Add(SnapshotResponse response)
+            {
+                responses[index] = response;
+                if (!responses.Contains(null))
+                    End();
+            }
+        }
+
+        void End()
+        {
+            if (isOver)
+                return;
+            (isOver, round.Responses) = (true, [.. responses]);
+            Advance(rounds);
+        }
+    }
+
+    private void Transmit(SimNode node, Action deliver)
+    {
+        var delayMs = simulation.Random.Next(simulation.Random.Pick(2, 2, 2, 2, 2, timeoutMs, timeoutMs, 4 * timeoutMs));
+        Schedule(delayMs, () =>
+        {
+            var isConnected = node == _home || simulation.Network.IsUpBothWays(_home.Id, node.Id);
+            if (node.IsUp && node.PausedUntilMs <= simulation.NowMs && isConnected)
+                deliver();
+        });
+    }
+
+    private void Schedule(long delayMs, Action step) =>
+        simulation.Schedule(delayMs, new SimEvent(EventKind.TransactionStep, 0, 0, step, -1));
+}

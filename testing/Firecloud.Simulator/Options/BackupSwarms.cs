@@ -1,0 +1,59 @@
+namespace Firecloud.Simulator.Options;
+
+/// <summary>Defines the swarms (simulation profiles) that add the snapshots of backups to other swarms.</summary>
+internal static class BackupSwarms
+{
+    /// <summary>Gets the swarm in which backups meet every fault of one cell.</summary>
+    public static Swarm AllFaults { get; } =
+        Create("backups", (options, r) =>
+            r.Pick(TransactionSwarms.AllFaults, TransactionSwarms.StalledClients).Focus(options, r) with
+            {
+                Operations = 12,
+            }
+        );
+
+    /// <summary>Gets the swarm in which backups run while shards, locks and commit slots move.</summary>
+    public static Swarm Moves { get; } =
+        Create("move-backups", (options, r) => MoveSwarms.Transactions.Focus(options, r) with { Operations = 12 });
+
+    /// <summary>Gets the swarm in which single writes to healthy cells follow each other quickly during backups.</summary>
+    public static Swarm Writes { get; } =
+        Create("backup-writes", (options, r) =>
+            WithoutOutage(OutageSwarms.Outage.Focus(options, r)) with
+            {
+                Operations = 60,
+                MeanCallIntervalMs = 10,
+                TickIntervalMs = 10,
+                TransactionRate = 0.01,
+            }
+        );
+
+    /// <summary>Gets the swarm in which backups find the prepared commits of groups across cells.</summary>
+    public static Swarm Groups { get; } =
+        Create("backup-groups", (options, r) =>
+            WithoutOutage(OutageSwarms.Stalls.Focus(options, r)) with
+            {
+                Operations = 16,
+                MeanCallIntervalMs = 60,
+                PipelineRate = 0.8,
+            }
+        );
+
+    public static IReadOnlyList<Swarm> All { get; } = [AllFaults, Moves, Writes, Groups];
+
+    private static SimOptions WithoutOutage(SimOptions options) =>
+        options with
+        {
+            Cells = options.Cells! with { HasOutage = false },
+        };
+
+    private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
+        new(name, (options, r) => WithSnapshots(focus(options, r))) { VariesVotes = false };
+
+    private static SimOptions WithSnapshots(SimOptions options) =>
+        options with
+        {
+            SnapshotRate = 4.0 / options.Operations,
+            FaultFreeLatencyLimitMs = 0,
+        };
+}
