@@ -22,7 +22,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     [InlineData(5, 9, 9, "[] 4")]
     public async Task Replay_respects_its_bounds_and_reports_the_highest_number(long from, long to, long max, string expected)
     {
-        await _first.StoreAsync(_id, 1, ["a"], ["b"], ["c"], ["d"]);
+        await _first.StoreAsync(_id, 1, ["a"], ["b", "c", "d"]);
         Assert.Equal(expected, $"{await _second.ReplayAsync(_id, from, to, max)}");
     }
 

@@ -116,6 +116,31 @@ public sealed class JournalFaultTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Recovery_with_another_snapshot_store_fails_until_its_snapshot_covers_the_deleted_events()
+    {
+        const string store = "akka.persistence.snapshot-store.inmem";
+        var first = Start(snapshotStore: store);
+        await first.Ask<long>("a", Deadline);
+        await first.Ask<SaveSnapshotSuccess>(Request.Snapshot, Deadline);
+        await first.Ask<long>("b", Deadline);
+        var outcome = new TaskCompletionSource<object>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Start(OnRecover, store);
+        Assert.IsType<JournalConflictException>(await outcome.Task.WaitAsync(Deadline));
+        Assert.Equal(3L, await Start(snapshotStore: store).Ask("c", Deadline));
+
+        void OnRecover(object message)
+        {
+            if (message is not SnapshotOffer)
+            {
+                outcome.TrySetResult(message);
+                return;
+            }
+            first.Ask<SaveSnapshotSuccess>(Request.Snapshot, Deadline).Wait();
+            first.Ask<DeleteMessagesSuccess>(Request.Delete, Deadline).Wait();
+        }
+    }
+
+    [Fact]
     public async Task Live_queries_survive_an_outage_that_fails_a_current_query_and_the_health_check()
     {
         _cluster.LoseQuorum();
@@ -151,7 +176,8 @@ public sealed class JournalFaultTests : IAsyncLifetime
             Queries.EventsByTag("t", Offset.Sequence(1)).RunForeach(_ => { }, _system).WaitAsync(Deadline)
         );
 
-    private IActorRef Start(Action<object>? onRecover = null) => _system.ActorOf(Props.Create(() => new Entity(onRecover)));
+    private IActorRef Start(Action<object>? onRecover = null, string snapshotStore = "") =>
+        _system.ActorOf(Props.Create(() => new Entity(onRecover, snapshotStore)));
 
     private enum Request
     {
@@ -167,11 +193,17 @@ public sealed class JournalFaultTests : IAsyncLifetime
     }
 
     /// <summary>Persists each message, and responds with its sequence number or with the cause of the failure.</summary>
-    private sealed class Entity(Action<object>? onRecover) : UntypedPersistentActor
+    private sealed class Entity(Action<object>? onRecover, string snapshotStore) : UntypedPersistentActor
     {
         private IActorRef _requester = ActorRefs.Nobody;
 
         public override string PersistenceId => "e";
+
+        public override void AroundPreStart()
+        {
+            SnapshotPluginId = snapshotStore;
+            base.AroundPreStart();
+        }
 
         protected override void OnCommand(object message)
         {

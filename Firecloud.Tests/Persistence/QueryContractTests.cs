@@ -5,7 +5,6 @@ using Akka.Streams;
 using Akka.Streams.Dsl;
 using Firecloud.Client;
 using Firecloud.Persistence;
-using NSubstitute;
 using Xunit;
 using static Firecloud.Tests.Persistence.ContractFixture;
 
@@ -24,17 +23,6 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     {
         Assert.Empty(await RunAsync(_queries.CurrentEventsByPersistenceId(_id, 0, long.MaxValue)));
         Assert.Empty(await RunAsync(_queries.CurrentEventsByTag(_tag, Offset.NoOffset())));
-    }
-
-    [Fact]
-    public async Task DependOn_reads_the_key_of_the_event_in_the_transaction()
-    {
-        await _writer.StoreAsync(_id, 1, ["a"], ["b"]);
-        var envelope = await Start(_queries.CurrentEventsByPersistenceId(_id, 2, 2))();
-        var transaction = Substitute.For<ITransaction>();
-        await _queries.DependOnAsync(transaction, envelope);
-        var journal = FirecloudPersistence.DefaultConfiguration.GetConfig(FirecloudPersistence.JournalPluginId);
-        await transaction.Received().GetAsync(PersistenceKeys.At(new PersistenceSettings(journal).Keys.Events(_id), 2));
     }
 
     [Theory]

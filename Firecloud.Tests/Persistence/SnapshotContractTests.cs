@@ -177,7 +177,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
         }
 
         EntitySnapshots OpenEntity(IFirecloudClient client, string id) =>
-            new(client, keys.SnapshotGuard(id), keys.Head(id), CancellationToken.None);
+            new(client, keys.SnapshotGuard(id), CancellationToken.None);
 
         async Task AdvanceAsync(string id, long number)
         {
@@ -233,7 +233,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
         }
     }
 
-    private EntitySnapshots Open(IFirecloudClient client) => new(client, $"{_id}/", "head", CancellationToken.None);
+    private EntitySnapshots Open(IFirecloudClient client) => new(client, $"{_id}/", CancellationToken.None);
 
     private Task<SaveSnapshotSuccess> SaveAsync(long number, object snapshot, int time = 1) =>
         fixture.First.RequestAsync<SaveSnapshotSuccess>(new SaveSnapshot(new(_id, number, Time(time)), snapshot));

@@ -8,14 +8,8 @@ namespace Firecloud.Persistence;
 /// <summary>Reads and changes the serialized snapshots of one persistence ID. See docs/internals/akka-persistence.md.</summary>
 /// <param name="client">The client.</param>
 /// <param name="guardKey">The key of the guard, which is also the prefix of the other keys.</param>
-/// <param name="headKey">The key of the journal's head.</param>
 /// <param name="cancellationToken">A token that cancels the operations.</param>
-internal sealed class EntitySnapshots(
-    IFirecloudClient client,
-    string guardKey,
-    string headKey,
-    CancellationToken cancellationToken
-)
+internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, CancellationToken cancellationToken)
 {
     // Limits the bytes in flight. A transaction also reads the values that it deletes.
     private const int ChunksPerStep = 4;
@@ -42,9 +36,8 @@ internal sealed class EntitySnapshots(
                 (chunks, rest) = (chunks with { Count = chunks.Count + 1 }, rest[chunk.Length..]);
                 guard = await TryCommitAsync(guard, guard with { Loose = chunks }, put);
             }
-            // Reading the head makes a backup that contains the snapshot also contain the events before it.
             var publish = TxnOperation.Put(key, new Root(timestamp, chunks, data[..inlineBytes]).Encode());
-            if (guard is not null && await TryChangeRootAsync(guard, replaced, publish, TxnOperation.Get(headKey)))
+            if (guard is not null && await TryChangeRootAsync(guard, replaced, publish))
                 return;
             // If both nodes started over, they could keep deleting each other's chunks.
             if (chunks.Count > 1)
@@ -143,9 +136,9 @@ internal sealed class EntitySnapshots(
         return data.ToArray();
     }
 
-    private async Task<bool> TryChangeRootAsync(Guard guard, Chunks released, params TxnOperation[] operations)
+    private async Task<bool> TryChangeRootAsync(Guard guard, Chunks released, TxnOperation operation)
     {
-        if (await TryCommitAsync(guard, guard with { RootChanges = guard.RootChanges + 1, Loose = released }, operations) is null)
+        if (await TryCommitAsync(guard, guard with { RootChanges = guard.RootChanges + 1, Loose = released }, operation) is null)
             return false;
         if (released.Count > 0)
             await SweepAsync();

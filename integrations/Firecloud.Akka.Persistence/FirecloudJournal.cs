@@ -20,6 +20,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private readonly ExtendedActorSystem _system = (ExtendedActorSystem)Context.System;
     private readonly FirecloudClient _client = Context.System.Firecloud();
     private readonly PersistenceSettings _settings;
+    private readonly bool _skipsDeletedEvents;
     private readonly JournalStore _store;
     private readonly JournalWriter _writer;
     private readonly EntityQueues _queues = new();
@@ -35,6 +36,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     public FirecloudJournal(Config config)
     {
         _settings = new PersistenceSettings(config);
+        _skipsDeletedEvents = config.GetBoolean("skip-deleted-events");
         _store = new JournalStore(_client, _settings);
         _writer = new JournalWriter(_client, _settings);
     }
@@ -62,13 +64,15 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     {
         var target = ReplayTarget.Value as ActorRefWithCell;
         var head = await _store.ReadHeadAsync(persistenceId, CancellationToken.None);
+        var isStaleAsync = SnapshotLoads.Take(ReplayTarget.Value);
         // The deleted events may be part of a snapshot that another incarnation has saved since the actor loaded its own.
-        if (
-            SnapshotLoads.Take(ReplayTarget.Value) is { } isStaleAsync
-            && fromSequenceNr <= head.DeletedTo
-            && await isStaleAsync()
-        )
-            await RequireNotDeletedAsync(persistenceId, fromSequenceNr);
+        if (fromSequenceNr <= head.DeletedTo)
+        {
+            if (isStaleAsync is null)
+                RequireMaySkip(target, persistenceId, fromSequenceNr, head.DeletedTo);
+            else if (await isStaleAsync())
+                await RequireNotDeletedAsync(persistenceId, fromSequenceNr);
+        }
         var (next, last) = (Math.Max(fromSequenceNr, head.DeletedTo + 1), Math.Min(toSequenceNr, head.Highest));
         var (windowEvents, windowBytes) = (0, 0);
         await foreach (var (key, entry) in _store.ReadEventsAsync(persistenceId, next, last, max))
@@ -203,6 +207,18 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             await _writer.AppendAsync(append, limits, stop);
         _expected.TryUpdate(writes.Key, expected, known);
         return areStored;
+    }
+
+    // Another snapshot store cannot show that the actor has its latest snapshot. Other readers recover no state, and Akka's
+    // contract requires their replays to skip deleted events.
+    private void RequireMaySkip(ActorRefWithCell? target, string persistenceId, long first, long last)
+    {
+        if (!_skipsDeletedEvents && typeof(Eventsourced).IsAssignableFrom(target?.Underlying.Props.Type))
+            throw new JournalConflictException(
+                $"Events {first} to {last} of '{persistenceId}' are deleted, and the actor has loaded no snapshot that covers "
+                    + "them. Restart the actor, so that it recovers from the latest snapshot. If the actor deletes events "
+                    + "without a snapshot, use Firecloud's snapshot store or set the journal's skip-deleted-events = on."
+            );
     }
 
     // A missing event was either rejected, which is harmless, or deleted since the replay began.

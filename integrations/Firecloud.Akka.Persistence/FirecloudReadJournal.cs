@@ -94,19 +94,6 @@ public sealed class FirecloudReadJournal
     /// <inheritdoc cref="CurrentEventsByTag" path="/param"/>
     public Source<EventEnvelope, NotUsed> EventsByTag(string tag, Offset? offset = null) => QueryTag(tag, offset, isLive: true);
 
-    /// <summary>
-    /// Makes a transaction depend on an event, so that every backup that contains the transaction also contains the event. Call
-    /// this method in a transaction that stores the offset of a projection.
-    /// </summary>
-    /// <param name="transaction">The transaction, which reads the event's key.</param>
-    /// <param name="envelope">The last event that the transaction processes.</param>
-    public Task DependOnAsync(ITransaction transaction, EventEnvelope envelope)
-    {
-        ArgumentNullException.ThrowIfNull(transaction);
-        ArgumentNullException.ThrowIfNull(envelope);
-        return transaction.GetAsync(PersistenceKeys.At(_keys.Events(envelope.PersistenceId), envelope.SequenceNr));
-    }
-
     // The buffer reads ahead, so that a stream completes after its last element without further demand.
     private static Source<T, NotUsed> ToSource<T>(Func<IAsyncEnumerable<T>> read) =>
         Source.From(read).Buffer(1, OverflowStrategy.Backpressure);

@@ -89,7 +89,7 @@ internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
 
     private Task<T> RunAsync<T>(string id, Func<EntitySnapshots, Task<T>> operation, CancellationToken stop)
     {
-        var snapshots = new EntitySnapshots(_client, _settings.Keys.SnapshotGuard(id), _settings.Keys.Head(id), stop);
+        var snapshots = new EntitySnapshots(_client, _settings.Keys.SnapshotGuard(id), stop);
         return _queues.RunInOrderAsync(id, () => _settings.RetryAsync(() => operation(snapshots), stop));
     }
 

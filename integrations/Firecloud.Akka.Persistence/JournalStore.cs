@@ -61,14 +61,11 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
     /// <summary>Excludes events from replays, and returns the highest sequence number that is excluded.</summary>
     public Task<long> MarkDeletedAsync(string persistenceId, long toSequenceNr, CancellationToken stop)
     {
-        // Unlike a single write, a transaction is part of every backup that lacks one of the events that are removed after it.
         return settings.RetryAsync(() => client.TransactAsync(MarkAsync, stop), stop);
 
         async Task<long> MarkAsync(ITransaction transaction)
         {
             var head = Head.Decode(await transaction.GetAsync(_keys.Head(persistenceId)));
-            // Reading the guard makes a backup that contains the deletion also contain the snapshot that replaces the events.
-            await transaction.GetAsync(_keys.SnapshotGuard(persistenceId));
             var deletedTo = Math.Clamp(toSequenceNr, head.DeletedTo, head.Highest);
             if (deletedTo > head.DeletedTo)
                 transaction.Put(_keys.Head(persistenceId), (head with { DeletedTo = deletedTo }).Encode());

@@ -21,18 +21,17 @@ public sealed class Totals : ReceiveActor
                     Source
                         .FromTask(ReadNumberAsync(store.GetAsync(OffsetKey)))
                         .ConcatMany(offset => journal.EventsByTag("cart", Offset.Sequence(offset)))
-                        .SelectAsync(1, envelope => store.TransactAsync(txn => CountAsync(txn, journal, envelope))),
+                        .SelectAsync(1, envelope => store.TransactAsync(txn => CountAsync(txn, envelope))),
                 RestartSettings.Create(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(10), 0.2)
             )
             .RunWith(Sink.Ignore<bool>(), Context.Materializer()); // The stream stops with this actor.
     }
 
-    private static async Task<bool> CountAsync(ITransaction txn, FirecloudReadJournal journal, EventEnvelope envelope)
+    private static async Task<bool> CountAsync(ITransaction txn, EventEnvelope envelope)
     {
         var offset = ((Sequence)envelope.Offset).Value;
         if (offset <= await ReadNumberAsync(txn.GetAsync(OffsetKey)))
             return false;
-        await journal.DependOnAsync(txn, envelope); // No backup contains this offset without the event.
         var key = $"shop/totals/{((ItemAdded)envelope.Event).Item}";
         txn.Put(key, $"{await ReadNumberAsync(txn.GetAsync(key)) + 1}");
         txn.Put(OffsetKey, $"{offset}");
