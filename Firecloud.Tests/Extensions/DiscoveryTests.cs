@@ -84,7 +84,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Bootstrap_expires_the_restored_registrations_of_crashed_members_including_one_at_its_own_address()
+    public async Task Bootstrap_expires_the_restored_registrations_of_crashed_members_if_it_may_replace_a_cluster()
     {
         foreach (var port in _ports)
             await Register($"{port}", port, ShortLease).RenewAsync([$"{port}"], expireOthers: false);
@@ -95,7 +95,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
         await FirecloudBackup.RestoreAsync(_store.Client, backup);
         File.Delete(backup);
 
-        var node = await StartAsync(_ports[1], ShortLease);
+        var node = await StartAsync(_ports[1], ShortLease, $"{FirecloudDiscovery.ReplaceSetting} = on");
         await UntilAsync(() => CountUp(node) == 1);
         Assert.Equal(_ports[1], Assert.Single(await LookUpAsync(node)));
     }

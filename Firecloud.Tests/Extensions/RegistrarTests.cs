@@ -67,6 +67,29 @@ public sealed class RegistrarTests : IAsyncLifetime
         Assert.True(await late.TryClaimAsync());
     }
 
+    [Fact]
+    public async Task Paused_member_prevents_a_second_cluster_until_its_own_cluster_has_removed_it()
+    {
+        var (leader, late) = (Create("leader"), Create("late"));
+        await RenewAsync(Create("paused", host: "other"), 1, "paused", "leader");
+        await RenewAsync(leader, 2 * Lease, "paused", "leader");
+        await leader.DeregisterAsync();
+        await RenewAsync(late, 2 * Lease);
+        Assert.Equal((false, "paused"), (await late.TryClaimAsync(), late.Unresponsive));
+
+        await RenewAsync(leader, 1, "leader");
+        await leader.DeregisterAsync();
+        Assert.True(await late.TryClaimAsync());
+    }
+
+    [Fact]
+    public async Task Leaving_member_marks_a_member_that_has_not_renewed_since_it_joined()
+    {
+        await RenewAsync(Create("joined"), 1);
+        await Create("leaving").DeregisterAsync("joined");
+        Assert.False(await Create("late").TryClaimAsync());
+    }
+
     [Theory, InlineData(true), InlineData(false)]
     public async Task Expired_member_is_replaced_only_by_a_running_member_of_another_cluster(bool isSameCluster)
     {
@@ -107,8 +130,8 @@ public sealed class RegistrarTests : IAsyncLifetime
             await registrar.RenewAsync(members, expireOthers: true);
     }
 
-    private Registrar Create(string node, string service = "shop", IFirecloudClient? client = null) =>
-        new(client ?? _store.Client, service, new Registration(node, "host", 8558, Duration));
+    private Registrar Create(string node, string service = "shop", IFirecloudClient? client = null, string host = "host") =>
+        new(client ?? _store.Client, service, new Registration(node, host, 8558, Duration));
 
     // Returns a client that passes its first write to the callback before it executes that write.
     private IFirecloudClient BeforeWrite(Func<Func<Task>, Task> callback)

@@ -9,10 +9,12 @@ namespace Firecloud.Hosting;
 public static class FirecloudDiscovery
 {
     internal const string LeaseSetting = "akka.discovery.firecloud.lease-duration";
+    internal const string ReplaceSetting = "akka.discovery.firecloud.replace-unresponsive-cluster";
 
     private const string Defaults = $"""
         akka.discovery.firecloud.class = "Firecloud.Hosting.FirecloudServiceDiscovery, Firecloud.Akka.Discovery"
         {LeaseSetting} = 15s
+        {ReplaceSetting} = off
         """;
 
     // The port filter would hide nodes that share a host from each other.
@@ -40,7 +42,7 @@ public static class FirecloudDiscovery
     /// the name of the actor system.
     /// </param>
     /// <param name="leaseDuration">
-    /// How long the registration of a crashed node remains, from 100 ms to 1 hour. The default is 15 seconds.
+    /// How long the registration of a crashed node remains at least, from 100 ms to 1 hour. The default is 15 seconds.
     /// </param>
     /// <param name="isDefaultPlugin">
     /// If false, the node registers, but the cluster bootstrap keeps its discovery method. This is the first step in replacing

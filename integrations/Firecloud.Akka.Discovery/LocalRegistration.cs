@@ -12,7 +12,7 @@ namespace Firecloud.Hosting;
 /// <summary>An Akka extension that validates the settings and starts the <see cref="RegistrationActor"/>.</summary>
 internal sealed class LocalRegistration : IExtension
 {
-    // An outage must not delay the shutdown for long. A registration that remains will expire.
+    // An outage must not delay the shutdown for long. A registration that remains counts as that of a crashed node.
     private static readonly TimeSpan DeregisterTimeout = TimeSpan.FromSeconds(3);
 
     private LocalRegistration(ExtendedActorSystem system)
@@ -23,7 +23,10 @@ internal sealed class LocalRegistration : IExtension
         var config = system.Settings.Config.WithFallback(FirecloudDiscovery.DefaultConfiguration);
         var node = RegistrationActor.NodeName(Cluster.Get(system).SelfUniqueAddress);
         var self = Describe(node, http.Hostname, http.Port, config.GetTimeSpan(FirecloudDiscovery.LeaseSetting));
-        var registrar = new Registrar(system.Firecloud(), ReadServiceName(system, config), self);
+        var registrar = new Registrar(system.Firecloud(), ReadServiceName(system, config), self)
+        {
+            ReplacesCluster = config.GetBoolean(FirecloudDiscovery.ReplaceSetting),
+        };
         var props = Props.Create(() => new RegistrationActor(registrar)).WithDeploy(Deploy.Local);
         Actor = system.SystemActorOf(props, "firecloud-discovery");
         // The registration must prevent a second cluster until the node's singletons and shards have stopped.

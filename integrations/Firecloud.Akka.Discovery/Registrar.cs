@@ -14,6 +14,12 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 
     public string Service => service;
 
+    /// <summary>Gets a value indicating whether a starting node treats members whose leases have ended as crashed.</summary>
+    public bool ReplacesCluster { get; init; }
+
+    /// <summary>Gets a member whose lease has ended, but which may be only paused or partitioned, or null.</summary>
+    public string? Unresponsive { get; private set; }
+
     /// <summary>Gets the minimum time from the end of one call of <see cref="RenewAsync"/> to the start of the next.</summary>
     public TimeSpan Interval => self.Lease / RenewalsPerLease;
 
@@ -27,7 +33,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
     {
         // A failure discards the observations, because the other nodes may have been unable to renew too.
         var previous = _observations;
-        _observations = [];
+        (_observations, Unresponsive) = ([], null);
         _isMember |= members.Contains(self.Node);
         await WriteAsync(_isMember).ConfigureAwait(false);
         if (!expireOthers && !_hasExpired)
@@ -47,8 +53,12 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
                         Age = last.Age + Interval,
                     }
                     : new Observation(version, TimeSpan.Zero, isForeign ? last.ForeignRenewals + 1 : 0);
-            if (current[other.Node].Age >= other.Lease)
+            if (current[other.Node].Age < other.Lease)
+                continue;
+            if (MayExpire(other, members))
                 await client.CompareAndDeleteAsync(other.Key(service), version).ConfigureAwait(false);
+            else
+                Unresponsive = other.Node;
         }
         _hasExpired &= hasForeignMember;
         _observations = current;
@@ -65,7 +75,29 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
         return _isMember = (await ReadMembersAsync().ConfigureAwait(false)).SequenceEqual([self.Node]);
     }
 
-    public Task DeregisterAsync() => client.DeleteAsync(self.Key(service));
+    /// <summary>Deletes the local registration.</summary>
+    /// <param name="members">The members that remain in the local node's cluster.</param>
+    public async Task DeregisterAsync(params IReadOnlyCollection<string> members)
+    {
+        // A node that has just joined has no mark yet, so the cluster could be left without any.
+        while (
+            (await Registration.ReadAllAsync(client, service).ConfigureAwait(false)).Find(LacksMark) is ({ } other, var version)
+        )
+        {
+            var marked = (other with { IsMember = true }).ToJson();
+            await client.CompareAndSetAsync(other.Key(service), version, marked).ConfigureAwait(false);
+        }
+        await client.DeleteAsync(self.Key(service)).ConfigureAwait(false);
+
+        bool LacksMark((Registration Value, EntryVersion) each) => !each.Value.IsMember && members.Contains(each.Value.Node);
+    }
+
+    // No timeout distinguishes a paused member from a crashed one. A member is gone only if its cluster has removed it, or if
+    // another process listens on its port.
+    private bool MayExpire(Registration other, IReadOnlyCollection<string> members) =>
+        members.Count > 0
+            ? !members.Contains(other.Node)
+            : !other.IsMember || (other.Host, other.Port) == (self.Host, self.Port) || ReplacesCluster;
 
     private async Task<IEnumerable<string>> ReadMembersAsync() =>
         (await Registration.ReadAllAsync(client, service).ConfigureAwait(false))

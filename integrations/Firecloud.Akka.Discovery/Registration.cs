@@ -31,7 +31,7 @@ internal sealed record Registration(string Node, string Host, int Port, TimeSpan
     public string ToJson() => JsonSerializer.Serialize(this, RegistrationJson.Default.Registration);
 
     // Escaping removes slashes, so that no service's prefix starts with that of another service.
-    private static string Prefix(string service) => $"akka/discovery/{Uri.EscapeDataString(service)}/";
+    public static string Prefix(string service) => $"akka/discovery/{Uri.EscapeDataString(service)}/";
 }
 
 /// <summary>The generated serializer of registrations.</summary>

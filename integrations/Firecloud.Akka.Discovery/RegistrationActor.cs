@@ -13,6 +13,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
     private readonly Registrar _registrar;
     private bool _isProbing;
     private bool _isFailing;
+    private string? _reportedMember;
 
     public RegistrationActor(Registrar registrar)
     {
@@ -36,13 +37,25 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
 
     protected override void PreStart() => Self.Tell(new Renew());
 
+    private static HashSet<string> GetMembers(ClusterEvent.CurrentClusterState state) =>
+        [.. state.Members.Select(member => NodeName(member.UniqueAddress))];
+
     private async Task RenewAsync()
     {
         var state = _cluster.State;
-        var members = state.Members.Select(member => NodeName(member.UniqueAddress)).ToHashSet();
+        var members = GetMembers(state);
         // A starting node must probe an endpoint before it deletes the registration. In a cluster, one reader is enough.
         var expireOthers = members.Count == 0 ? _isProbing : state.Leader == _cluster.SelfAddress;
         await TryAsync(() => _registrar.RenewAsync(members, expireOthers)).ConfigureAwait(true);
+        if (members.Count == 0 && _registrar.Unresponsive is { } member && member != _reportedMember)
+        {
+            _log.Warning(
+                "F408 This node forms no cluster, because the member {0} may still be running. Restart that node at the same "
+                    + "address. If all members have stopped, you can instead run 'firecloud delete-prefix {1}'.",
+                _reportedMember = member,
+                Registration.Prefix(_registrar.Service)
+            );
+        }
         if (_registrar.ReplacedBy is { } other)
         {
             _log.Error(
@@ -63,7 +76,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         if (!isClaimed && !_isFailing)
         {
             _log.Info(
-                "F405 Service {0} has a registered member. This node waits until it responds or its registration expires.",
+                "F405 Service {0} has a registered member. This node waits until it responds or its registration is deleted.",
                 _registrar.Service
             );
         }
@@ -73,7 +86,7 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
     private Task DeregisterAsync()
     {
         Timers.CancelAll();
-        return TryAsync(_registrar.DeregisterAsync);
+        return TryAsync(() => _registrar.DeregisterAsync(GetMembers(_cluster.State)));
     }
 
     private async Task TryAsync(Func<Task> operation)

@@ -79,6 +79,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
 
         await StartClusterAsync(onDisk: true);
         await FirecloudBackup.RestoreAsync(RemoteClient(LiveNodes), file);
+        await RemoteClient(LiveNodes).DeletePrefixAsync("akka/discovery/");
         (_history, _load) = (new EventHistory(), new CancellationTokenSource());
         await StartServiceAsync();
         var restored = await ReplayAsync();
