@@ -3,7 +3,6 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
-using Firecloud.Tests.Cells;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 

@@ -61,10 +61,8 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
         var load = Task.WhenAll(TakeJobsAsync(node: 1, 60), TakeJobsAsync(node: 2, 60), CollectAsync());
         var interruption = new StepInterruption(async step =>
         {
-            // The root of this list comes from the read journal, and is deleted before the backup reads its pages.
-            if (step == "backup")
-                await ExecuteAsync(0, "EVAL", "redis.call('SET', KEYS[2], redis.call('LLEN', KEYS[1]))", "2", "read", "length");
-            else
+            // This list is deleted after the snapshot, but before the backup reads its pages.
+            if (step != "backup")
                 await _client.DeleteAsync("read");
             await TakeJobsAsync(node: 0, 20);
             Assert.Equal(0, await CollectAsync());
@@ -81,7 +79,7 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
 
         Assert.Empty(summary.CorruptKeys);
         var (done, pending) = (await ReadAsync("LRANGE", "done", "0", "-1"), await ReadAsync("LRANGE", "pending", "0", "-1"));
-        Assert.InRange(done.Length, 40, 160);
+        Assert.InRange(done.Length, 20, 140);
         Assert.Equal(Enumerable.Range(0, Count).Select(i => $"e{i}"), done.Concat(pending));
         Assert.Equal(done.Concat(pending), await ReadAsync("LRANGE", "read", "0", "-1"));
         Assert.Equal(pending, await ReadAsync("ZRANGE", "zset", "0", "-1"));

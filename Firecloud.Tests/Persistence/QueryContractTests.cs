@@ -3,7 +3,6 @@ using Akka.Persistence.Journal;
 using Akka.Persistence.Query;
 using Akka.Streams;
 using Akka.Streams.Dsl;
-using Firecloud.Client;
 using Firecloud.Persistence;
 using Xunit;
 using static Firecloud.Tests.Persistence.ContractFixture;

@@ -12,18 +12,13 @@ internal sealed class PageInvariants(Simulation simulation)
     /// <summary>Gets the keys of all pages that an owner has written.</summary>
     public IEnumerable<Key> Pages => _pages.Keys;
 
-    /// <summary>Gets the keys of all commit slots that an owner has written.</summary>
-    public HashSet<Key> Slots { get; } = [];
-
     public void OnMessageSent(object message)
     {
         foreach (var item in (message as ReplicaRequest)?.Items ?? [])
         {
             if (item.Operation != ReplicaOperation.Accept)
                 continue;
-            if (TransactionKeys.IsSlot(item.Key.Span))
-                Slots.Add(item.Key);
-            else if (PageKeys.Contains(item.Key.Span))
+            if (PageKeys.Contains(item.Key.Span))
                 OnWritten(item.Key, item.Record!);
         }
     }
