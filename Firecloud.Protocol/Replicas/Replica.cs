@@ -157,7 +157,8 @@ internal sealed class Replica
         Pacer.OnClientRequest();
         if (DiskSpace.IsFull)
             request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull));
-        var (immediate, afterSync) = _acceptor.SplitBySyncRequirement(request);
+        // The responses that a pause holds back keep their order.
+        var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
         ExecuteAndRespond(afterSync, _afterSync);
     }

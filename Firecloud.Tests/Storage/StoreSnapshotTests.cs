@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
 using Xunit;
-using static Firecloud.Tests.Storage.StoreFixture;
+using static Firecloud.TestSupport.Data.StoreFixture;
 
 namespace Firecloud.Tests.Storage;
 

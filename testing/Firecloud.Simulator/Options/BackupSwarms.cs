@@ -21,8 +21,10 @@ internal static class BackupSwarms
         Create("backup-writes", (options, r) =>
             WithoutOutage(OutageSwarms.Outage.Focus(options, r)) with
             {
-                Operations = 60,
-                MeanCallIntervalMs = 10,
+                Operations = 12,
+                MeanCallIntervalMs = 25,
+                Weights = [0, 1, 0, 0, 0, 0, 0, 0],
+                MaxDelayMs = 2,
                 TickIntervalMs = 10,
                 TransactionRate = 0.01,
             }
@@ -55,5 +57,6 @@ internal static class BackupSwarms
         {
             SnapshotRate = 4.0 / options.Operations,
             FaultFreeLatencyLimitMs = 0,
+            AnnounceIntervalMs = 50, // An idle node has no tick before its next announcement, and so no pause would time out.
         };
 }

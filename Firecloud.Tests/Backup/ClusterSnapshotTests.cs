@@ -1,0 +1,68 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Backup;
+
+public sealed class ClusterSnapshotTests
+{
+    private static readonly Configuration OneNode = new([new Member("a", 1)], new Votes([1]), StoreFixture.Shards);
+
+    [Theory, InlineData(7ul, 2), InlineData(8ul, 1)]
+    public void Snapshot_has_a_prepared_write_only_if_its_leader_has_committed(ulong committedAttempt, byte expected)
+    {
+        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
+        var (key, version) = (new Key("k"), Make.Version(1, 1));
+        var held = new TransactionLock(new TransactionId(1, 1), version, 1, 250) { Version = version, WallMs = 1 };
+        var prepared = new CommitRecord(1, [new(key, version, [2], ValueKind.String, 0, 0)], null)
+        {
+            Leader = (new TransactionId(2, 7), version),
+        };
+        Put(key, [1], held);
+        Put(TransactionKeys.ForSlot(1), prepared.Encode(), null);
+        Put(TransactionKeys.ForSlot(2), new CommitRecord(committedAttempt, [], null).Encode(), null);
+        Assert.Equal(expected, Assert.Single(Save(store, msPerRound: 0)!));
+
+        void Put(Key target, byte[] value, TransactionLock? holder) =>
+            StoreFixture.Put(
+                store,
+                target,
+                new Record
+                {
+                    Version = version,
+                    Value = value,
+                    Lock = holder,
+                }
+            );
+    }
+
+    [Fact]
+    public void Snapshot_fails_if_a_pause_has_ended_by_itself()
+    {
+        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
+        Assert.Null(Save(store, SnapshotServer.MaxPauseMs));
+    }
+
+    // Returns the first byte of each value, or null if the snapshot fails.
+    private static List<byte>? Save(MemoryRecordStore store, int msPerRound)
+    {
+        var (server, snapshot) = (new SnapshotServer(store, maxPageBytes: 1), new ClusterSnapshot(1, OneNode, default));
+        var (saved, nowMs) = (new List<byte>(), 0L);
+        foreach (var round in snapshot.Take(100).Concat(snapshot.Read((_, record) => saved.Add(record.Value![0]))))
+        {
+            server.OnTick(nowMs += msPerRound);
+            var state = new SnapshotResponse(IsDone: true) { Configuration = OneNode };
+            server.Handle(round.Request, state, nowMs, response => round.Responses = [response]);
+            if (server.HasWork)
+                server.Step();
+        }
+        Assert.False(server.IsPaused);
+        return snapshot.Failure is null ? saved : null;
+    }
+}
