@@ -14,8 +14,21 @@ public sealed class ClusterSnapshotTests
 {
     private static readonly Configuration OneNode = new([new Member("a", 1)], new Votes([1]), StoreFixture.Shards);
 
-    [Theory, InlineData(7ul, 2), InlineData(8ul, 1)]
-    public void Snapshot_has_a_prepared_write_only_if_its_leader_has_committed(ulong committedAttempt, byte expected)
+    [Fact]
+    public void Snapshot_has_a_prepared_write_if_its_leader_has_committed() => AssertSaved(committedAttempt: 7, expected: 2);
+
+    [Fact]
+    public void Snapshot_omits_a_prepared_write_if_another_attempt_has_committed() =>
+        AssertSaved(committedAttempt: 8, expected: 1);
+
+    [Fact]
+    public void Snapshot_fails_if_a_pause_has_ended_by_itself()
+    {
+        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
+        Assert.Null(Save(store, SnapshotServer.MaxPauseMs));
+    }
+
+    private static void AssertSaved(ulong committedAttempt, byte expected)
     {
         using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
         var (key, version) = (new Key("k"), Make.Version(1, 1));
@@ -40,13 +53,6 @@ public sealed class ClusterSnapshotTests
                     Lock = holder,
                 }
             );
-    }
-
-    [Fact]
-    public void Snapshot_fails_if_a_pause_has_ended_by_itself()
-    {
-        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
-        Assert.Null(Save(store, SnapshotServer.MaxPauseMs));
     }
 
     // Returns the first byte of each value, or null if the snapshot fails.

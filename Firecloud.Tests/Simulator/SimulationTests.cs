@@ -187,7 +187,11 @@ public sealed class SimulationTests
         {
             var results = Enumerable.Range(0, 20).Select(seed => new Simulation((ulong)seed, swarm).Run()).ToList();
             Assert.All(results, result => Assert.True(result.IsOk, result.IsOk ? "" : result.Report()));
-            Assert.InRange(results.Sum(result => result.Simulation.Transactions!.CheckedSnapshots), 10, int.MaxValue);
+            Assert.InRange(
+                results.Sum(result => result.Simulation.Transactions!.Snapshots.Count(s => s.IsComplete)),
+                10,
+                int.MaxValue
+            );
         }
     }
 

@@ -21,7 +21,11 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
 
     public bool IsComplete { get; private set; }
 
-    public void Start() => Advance(Run().GetEnumerator());
+    public void Start()
+    {
+        simulation.Transactions!.Snapshots.Add(this);
+        Advance(Run().GetEnumerator());
+    }
 
     public Record Get(Key key) => _records.GetValueOrDefault(key, Record.None);
 
@@ -51,10 +55,7 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         (IsFinished, IsComplete) = (true, snapshot.Failure is null);
         simulation.Log?.Add($"{simulation.NowMs, 7} backup {_calledAt} ends. {snapshot.Failure}");
         if (IsComplete)
-        {
             Check([]);
-            simulation.Transactions!.CheckedSnapshots++;
-        }
         yield return snapshot.CreateRound(SnapshotStep.Release, timeoutMs);
     }
 
@@ -65,11 +66,16 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         var (round, isOver) = (rounds.Current, false);
         var responses = new SnapshotResponse?[round.Members.Length];
         // A host that stalls notices its timeout late, and so receives responses after other pauses have ended.
-        Schedule(Math.Min(round.TimeoutMs, 4 * timeoutMs) * simulation.Random.Pick(1, 6), End);
+        Schedule(
+            round.Request.Step == SnapshotStep.Pause ? simulation.Random.Pick(1, 6) * timeoutMs : Math.Min(round.TimeoutMs, 120),
+            End
+        );
         foreach (var (index, member) in round.Members.Index())
         {
             var node = simulation.Nodes[SimGroup.NodeOf(member)];
-            Transmit(node, () => node.Replica.OnSnapshotRequest(round.Request, response => Transmit(node, () => Add(response))));
+            Transmit(round, node, () =>
+                node.Replica.OnSnapshotRequest(round.Request, response => Transmit(round, node, () => Add(response)))
+            );
 
             void Add(SnapshotResponse response)
             {
@@ -88,9 +94,11 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         }
     }
 
-    private void Transmit(SimNode node, Action deliver)
+    // Long delays in the other steps would only move the snapshot past the end of the workload.
+    private void Transmit(SnapshotRound round, SimNode node, Action deliver)
     {
-        var delayMs = simulation.Random.Next(simulation.Random.Pick(2, 2, 2, 2, 2, timeoutMs, timeoutMs, 4 * timeoutMs));
+        var isSlow = simulation.Random.OneIn(round.Request.Step == SnapshotStep.Pause ? 3 : 30);
+        var delayMs = simulation.Random.Next(isSlow ? simulation.Random.Pick(1, 1, 4) * timeoutMs : 2);
         Schedule(delayMs, () =>
         {
             var isConnected = node == _home || simulation.Network.IsUpBothWays(_home.Id, node.Id);

@@ -27,8 +27,8 @@ internal sealed class TransactionWorkload(Simulation simulation)
 
     public IReadOnlyList<SimTransaction> All => _transactions;
 
-    /// <summary>Gets or sets the number of backups whose snapshots were complete and valid.</summary>
-    public int CheckedSnapshots { get; set; }
+    /// <summary>Gets the snapshots that backups have started.</summary>
+    public List<SimSnapshot> Snapshots { get; } = [];
 
     /// <summary>Gets the connections and their command groups, or null if the run has none.</summary>
     public GroupWorkload? Groups { get; } = simulation.Options.HasGroups ? new GroupWorkload(simulation) : null;
@@ -44,7 +44,8 @@ internal sealed class TransactionWorkload(Simulation simulation)
     public HashSet<TransactionCounters> Counters { get; } = [];
 
     /// <summary>Gets a value indicating whether all healthy hosts have finished and no lock is left to be resolved.</summary>
-    public bool IsFinished => Trees is not { IsFinished: false } && IsIdle && FindLockedKey() is null;
+    public bool IsFinished =>
+        Trees is not { IsFinished: false } && IsIdle && Snapshots.TrueForAll(s => s.IsFinished) && FindLockedKey() is null;
 
     /// <summary>Gets a value indicating whether all healthy hosts have finished.</summary>
     public bool IsIdle => !_isFinalScheduled && Groups is not { IsFinished: false } && !_runners.Exists(r => r.IsPending);

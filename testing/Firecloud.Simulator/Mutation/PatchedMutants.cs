@@ -385,12 +385,6 @@ all = [];
             new Patch("[|_pauses.Count > 0|]", "false")
         ),
         Create(
-            "SnapshotOutlivesPause",
-            "A replica keeps a snapshot whose pause has timed out.",
-            BackupSwarms.Writes,
-            new Patch("[|Discard(expiring);|]", "_pauses.Remove(expiring);")
-        ),
-        Create(
             "SnapshotOfMinority",
             "A backup reads one member of each cell.",
             BackupSwarms.AllFaults,
@@ -399,14 +393,8 @@ all = [];
         Create(
             "SnapshotIgnoresCommit",
             "A backup saves the value below the lock of a committed transaction.",
-            BackupSwarms.AllFaults,
-            new Patch("[|FindCommit(decider) is { Leader: null }|]", "false")
-        ),
-        Create(
-            "SnapshotIgnoresLeader",
-            "A backup omits a prepared part whose leader has committed.",
             BackupSwarms.Groups,
-            new Patch("[|FindCommit(holder)?.Leader?.Id ?? holder|]", "holder")
+            new Patch("[|FindCommit(decider) is { Leader: null }|]", "false")
         ),
         Create(
             "SnapshotPrefersSource",
@@ -505,6 +493,24 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
 
     public static IReadOnlyList<Mutant> UnitTested { get; } =
     [
+        Create(
+            "SnapshotIgnoresLeader",
+            "A backup omits a prepared part whose leader has committed.",
+            BackupSwarms.Groups,
+            new Patch("[|FindCommit(holder)?.Leader?.Id ?? holder|]", "holder")
+        ) with
+        {
+            UnitTest = "Snapshot_has_a_prepared_write_if_its_leader_has_committed",
+        },
+        Create(
+            "SnapshotOutlivesPause",
+            "A replica keeps a snapshot whose pause has timed out.",
+            BackupSwarms.Writes,
+            new Patch("[|Discard(expiring);|]", "_pauses.Remove(expiring);")
+        ) with
+        {
+            UnitTest = "Snapshot_fails_if_a_pause_has_ended_by_itself",
+        },
         Create(
             "ConstantAttemptTimeout",
             "Every attempt times out if responses are slow.",

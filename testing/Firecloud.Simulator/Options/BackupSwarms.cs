@@ -22,7 +22,7 @@ internal static class BackupSwarms
             WithoutOutage(OutageSwarms.Outage.Focus(options, r)) with
             {
                 Operations = 12,
-                MeanCallIntervalMs = 25,
+                MeanCallIntervalMs = 15,
                 Weights = [0, 1, 0, 0, 0, 0, 0, 0],
                 MaxDelayMs = 2,
                 TickIntervalMs = 10,
@@ -46,7 +46,7 @@ internal static class BackupSwarms
     private static SimOptions WithoutOutage(SimOptions options) =>
         options with
         {
-            Cells = options.Cells! with { HasOutage = false },
+            Cells = options.Cells! with { HasOutage = false, StartsSpread = true },
         };
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
