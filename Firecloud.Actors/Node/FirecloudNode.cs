@@ -89,7 +89,9 @@ public sealed class FirecloudNode : IExtension, IStore
                 ? created.Result
                 : throw CreateStartFailure(created.Exception?.InnerException);
 #pragma warning restore RS0030
-        new LocalNode(this, () => [Address, .. Configuration.Members]).Register(system);
+        new LocalNode(this, () => [Address, .. Configuration.Members]) { GetClusterId = () => _context.ClusterId }.Register(
+            system
+        );
     }
 
     /// <summary>Gets the actor system in which the node runs. The node stops when this system terminates.</summary>

@@ -239,8 +239,14 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level != AccessLevel.Admin)
             return false;
         var backup = Sender;
-        _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), response => Send((backup, _node.Encode(response))));
+        // This node may have the address of a failed member of another cluster, whose backup must not save these records.
+        if (request.ClusterId == _node.Configuration.GetClusterId(_node.ClusterId))
+            _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), Respond);
+        else
+            Respond(new(IsDone: false));
         return true;
+
+        void Respond(SnapshotResponse response) => Send((backup, _node.Encode(response)));
     }
 
     private void CheckDiskSpace()

@@ -16,13 +16,15 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // How long to keep waiting for the other nodes after the first node has responded.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
+    private bool IsPreferred { get; init; }
+
     /// <summary>
     /// Queries all known nodes and returns the configuration with the highest epoch. A single node is not enough, because a
     /// partitioned node may have a stale configuration.
     /// </summary>
     /// <exception cref="FirecloudException">No node responded.</exception>
     public static Task<ClusterView> FetchAsync(FirecloudClient client, CancellationToken cancellationToken) =>
-        FetchAsync(client, client.Nodes.Contacts, _ => true, cancellationToken);
+        FetchAsync(client, client.Nodes.Contacts, client.Nodes.Membership.ClusterId, _ => true, cancellationToken);
 
     /// <summary>Queries the members of a cell and returns the cell's configuration with the highest epoch.</summary>
     /// <exception cref="FirecloudException">No member responded.</exception>
@@ -35,6 +37,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         FetchAsync(
             client,
             GetNodes(client, cell),
+            preferredId: 0,
             placement => placement.Cell == cell.Id && placement.Map.IsOfSameCluster(map),
             cancellationToken
         );
@@ -60,9 +63,12 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         return new BackupHeader(ClusterId, startedAt, Configuration.Epoch, Configuration.Shards, [.. members]);
     }
 
+    // A member's address can lead to another cluster. Its response counts only if no node has the preferred cluster ID, which
+    // is the case until the client has noticed that its cluster was recreated.
     private static async Task<ClusterView> FetchAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,
+        ulong preferredId,
         Func<Placement, bool> isExpected,
         CancellationToken cancellationToken
     )
@@ -70,7 +76,10 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var responses = await Task.WhenAll(nodes.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
-        return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => (v.Configuration.Epoch, v.ClusterId != 0))
+        return responses
+            .Select(r => r.View)
+            .OfType<ClusterView>()
+            .MaxBy(v => (v.IsPreferred, v.Configuration.Epoch, v.ClusterId != 0))
             ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
 
         async Task<(ClusterView? View, string? Error)> QueryAsync(string node)
@@ -84,9 +93,11 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                     return (null, $"{node} returned an invalid configuration. Check that the node runs a compatible version.");
                 if (!isExpected(reply.Configuration.Placement))
                     return (null, $"{node} belongs to another cell or cluster.");
-                stop.CancelAfter(GracePeriod);
-                var clusterId = reply.Placement?.Map.ClusterId is > 0 and var id ? id : reply.ClusterId;
-                return (new ClusterView(reply.Configuration, reply.Limits, clusterId), null);
+                var isPreferred = preferredId == 0 || reply.ClusterId == preferredId;
+                if (isPreferred)
+                    stop.CancelAfter(GracePeriod);
+                var clusterId = reply.Configuration.GetClusterId(reply.ClusterId);
+                return (new ClusterView(reply.Configuration, reply.Limits, clusterId) { IsPreferred = isPreferred }, null);
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {

@@ -18,6 +18,9 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     private const int MaxTimeoutMs = SnapshotServer.MaxPauseMs / 2;
     private const int RenewalIntervalMs = SnapshotServer.LifetimeMs / 6;
     private static readonly TimeSpan TakeTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan GetTimeout = TimeSpan.FromSeconds(5);
+
+    private ulong _clusterId;
 
     /// <summary>Gets the highest epoch of any cell in the snapshot.</summary>
     public uint HighestEpoch { get; private set; }
@@ -34,6 +37,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         for (var timeoutMs = MinTimeoutMs; ; timeoutMs = Math.Min(2 * timeoutMs, MaxTimeoutMs))
         {
             var cluster = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
+            _clusterId = cluster.ClusterId;
             var snapshot = new ClusterSnapshot((ulong)Random.Shared.NextInt64(), cluster.Configuration, missing);
             try
             {
@@ -61,8 +65,10 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     {
         var (sinceRenewal, count, total) = (Stopwatch.StartNew(), 0.0, Math.Max(1, snapshot.KeyCount));
         HighestEpoch = snapshot.HighestEpoch;
-        foreach (var round in snapshot.Read(Add))
+        List<(Key Key, Record Record)> page = [];
+        foreach (var round in snapshot.Read((key, record) => page.Add((key, record))))
         {
+            await SavePageAsync().ConfigureAwait(false);
             if (sinceRenewal.ElapsedMilliseconds > RenewalIntervalMs)
             {
                 await SendAsync(snapshot.CreateRound(SnapshotStep.Resume, MaxTimeoutMs), stop).ConfigureAwait(false);
@@ -70,15 +76,33 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
             }
             await SendAsync(round, stop).ConfigureAwait(false);
         }
+        await SavePageAsync().ConfigureAwait(false);
         return snapshot.Failure;
 
-        void Add(Key key, Record record)
+        // A restore would revive a lease that has ended, but no wall clock decides that. A takeover, for example, restarts it.
+        async Task SavePageAsync()
         {
-            Fraction = ++count / total;
-            // A restore would restart a sliding expiration, and so revive the key.
-            if (!Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs))
-                add(BackupRecord.From(key, record));
+            var overdue = page.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);
+            var leased = await FindExistingAsync([.. overdue]).ConfigureAwait(false);
+            foreach (var (key, record) in page)
+            {
+                Fraction = ++count / total;
+                if (!IsOverdue(record) || leased.Contains(key))
+                    add(BackupRecord.From(key, record));
+            }
+            page.Clear();
         }
+
+        bool IsOverdue(Record record) => Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs);
+    }
+
+    // A key whose get fails counts as existing, because a lease may last longer than its duration, but not shorter.
+    private async Task<HashSet<Key>> FindExistingAsync(Key[] keys)
+    {
+        var gets = keys.Select(key => client.RunAsync(key.Bytes, Operation.Get, GetTimeout, stop));
+        var results = await Task.WhenAll(gets).ConfigureAwait(false);
+        stop.ThrowIfCancellationRequested();
+        return [.. keys.Where((_, i) => results[i] is not { Kind: ResultKind.Done, Value: null })];
     }
 
     private async Task SendAsync(SnapshotRound round, CancellationToken cancellationToken)
@@ -94,7 +118,10 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
                 var response = client.Nodes.RequestAsync(
                     $"{member}",
                     ActorNames.Replica,
-                    round.Request,
+                    round.Request with
+                    {
+                        ClusterId = _clusterId,
+                    },
                     timeout,
                     cancellationToken
                 );

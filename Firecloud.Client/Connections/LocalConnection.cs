@@ -13,7 +13,12 @@ internal sealed class LocalConnection(ActorSystem system, LocalNode node) : IClu
 
     public IStore Store => node.Store;
 
-    public Membership Membership => Membership.From(node.GetMembers(), Store.Limits) with { Cells = Store.Cells };
+    public Membership Membership =>
+        Membership.From(node.GetMembers(), Store.Limits) with
+        {
+            Cells = Store.Cells,
+            ClusterId = node.GetClusterId(),
+        };
 
     public ClientRights Rights => ClientRights.Unrestricted;
 

@@ -35,7 +35,7 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// <summary>Gets a value indicating whether a remote client can reach at least one member.</summary>
     public bool IsAnyNodeReachable { get; init; }
 
-    /// <summary>Gets the ID of the cluster that a remote client has chosen, or 0 if requests need no cluster ID.</summary>
+    /// <summary>Gets the ID of the cluster that the client uses, or 0 if requests need no cluster ID.</summary>
     public ulong ClusterId { get; init; }
 
     /// <summary>Gets the rights that a node has most recently reported to a remote client.</summary>

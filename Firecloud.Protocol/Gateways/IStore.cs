@@ -46,6 +46,9 @@ internal sealed record LocalNode(IStore Store, Func<IEnumerable<Member>> GetMemb
 {
     private static readonly ConditionalWeakTable<object, LocalNode> NodesByHost = [];
 
+    /// <summary>Gets a function that returns the cluster ID of the node's cell, or 0 if the node has not joined one.</summary>
+    public Func<ulong> GetClusterId { get; init; } = () => 0;
+
     /// <summary>Returns the node that is registered for a host, or null if there is none.</summary>
     /// <param name="host">The ActorSystem that hosts the node.</param>
     public static LocalNode? Find(object host) => NodesByHost.TryGetValue(host, out var node) ? node : null;

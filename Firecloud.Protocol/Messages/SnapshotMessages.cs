@@ -26,7 +26,11 @@ internal enum SnapshotStep : byte
 /// <param name="Id">The random ID of the snapshot, for which a replica receives at most one Pause.</param>
 /// <param name="PauseMs">The time after which a pause ends by itself, in milliseconds.</param>
 /// <param name="Interval">The keys to read.</param>
-internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int PauseMs, KeyInterval Interval);
+internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int PauseMs, KeyInterval Interval)
+{
+    /// <summary>Gets the ID that all cells of the cluster share. The ID in a frame's header belongs to only one cell.</summary>
+    public ulong ClusterId { get; init; }
+}
 
 /// <summary>The response to a <see cref="SnapshotRequest"/>.</summary>
 /// <param name="IsDone">False if the replica cannot take the snapshot or no longer has it.</param>

@@ -16,12 +16,16 @@ internal static class SnapshotCodec
         writer.WriteFixed64(request.Id);
         writer.WriteInt32(request.PauseMs);
         RangeCodec.Write(writer, request.Interval);
+        writer.WriteFixed64(request.ClusterId);
     }
 
     public static SnapshotRequest ReadRequest(ref ByteReader reader)
     {
         var step = (SnapshotStep)reader.ReadEnum((byte)SnapshotStep.Release);
-        return new(step, reader.ReadFixed64(), reader.ReadInt32(), RangeCodec.ReadInterval(ref reader));
+        return new(step, reader.ReadFixed64(), reader.ReadInt32(), RangeCodec.ReadInterval(ref reader))
+        {
+            ClusterId = reader.ReadFixed64(),
+        };
     }
 
     public static void Write(ByteWriter writer, SnapshotResponse response)

@@ -5,6 +5,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Client;
+using Firecloud.Tests.Cluster;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
@@ -30,6 +31,40 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await Task.Delay(2 * slidingExpiration);
         var summary = await FirecloudBackup.BackupAsync(client, _directory);
         Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
+    }
+
+    [Fact]
+    public async Task Backup_keeps_a_sliding_entry_that_has_expired_only_on_the_wall_clock()
+    {
+        var clock = new ManualWallClock();
+        await using var cluster = await InProcessCluster.StartAsync([1], time: clock);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        await client.PutAsync("live", "v", Expiry.Sliding(TimeSpan.FromHours(1)));
+        clock.NowMs += 2 * 3_600_000;
+        var summary = await FirecloudBackup.BackupAsync(client, _directory);
+        Assert.NotNull(await client.GetAsync("live"));
+        Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
+    }
+
+    [Fact]
+    public async Task Backup_ignores_a_node_of_another_cluster_at_the_address_of_a_member()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
+        await cluster.CrashAsync(1);
+        cluster.StartNode(1, $"firecloud {{ node = 0, members = [\"{cluster.GetEndpoint(1)}\"], votes = [1] }}");
+        await cluster.UntilAsync(1, status => status.State == "voting");
+        await using var other = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
+        await other.PutAsync("other", "v");
+        await new RestoreEpoch(other, DateTimeOffset.UtcNow).RaiseAboveAsync(1, default);
+        await using var remote = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        await using var embedded = FirecloudClient.For(cluster.System(0), new FirecloudClientOptions());
+        await remote.PutAsync("own", "v");
+
+        foreach (var client in new[] { remote, embedded })
+        {
+            var summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, Path.GetRandomFileName()));
+            Assert.Equal("own", Assert.Single(ReadRecords(summary.File)).Key);
+        }
     }
 
     [Theory]

@@ -56,6 +56,16 @@ public sealed class TrustTests
                     Assert.Fail($"{record}");
             });
             Assert.Contains("require the members' secret", refused.Message, StringComparison.Ordinal);
+            var pause = new SnapshotRequest(SnapshotStep.Pause, 1, 1, KeyInterval.All);
+            var forward = new ForwardRequest(cluster.GetEndpoint(0), Codec.AnyCluster.Encode(pause));
+            foreach (
+                var (actor, request) in new (string, object)[] { ("clients", forward), ("clients", pause), ("replica", pause) }
+            )
+            {
+                await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+                    client.Nodes.RequestAsync(node, actor, request, TimeSpan.FromMilliseconds(300))
+                );
+            }
         }
         await using (var member = await ConnectAsync(node, MemberSecret))
         {

@@ -231,8 +231,8 @@ internal static class GoldenMessages
         ("status request", new StatusRequest(), "0108 0000000000000000"),
         (
             "snapshot request",
-            new SnapshotRequest(SnapshotStep.Pause, 7, 9, KeyInterval.All),
-            "013D 0000000000000000 02 0700000000000000 09 00 00"
+            new SnapshotRequest(SnapshotStep.Pause, 7, 9, KeyInterval.All) { ClusterId = 5 },
+            "013D 0000000000000000 02 0700000000000000 09 00 00 0500000000000000"
         ),
         (
             "snapshot response",

@@ -96,6 +96,9 @@ internal sealed class Configuration
     /// <summary>Gets the placement as it is encoded. Null stands for the default, which follows from the members.</summary>
     public Placement? StoredPlacement { get; private init; }
 
+    /// <summary>Returns the cluster ID that all cells share, given the cluster ID of these members.</summary>
+    public ulong GetClusterId(ulong ownId) => StoredPlacement?.Map.ClusterId is > 0 and var id ? id : ownId;
+
     /// <summary>Returns what these members do with a shard.</summary>
     public ShardRole GetRole(int shard) => Placement.GetRole(shard);
 
