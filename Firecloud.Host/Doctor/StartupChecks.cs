@@ -84,6 +84,7 @@ internal static class StartupChecks
     /// <summary>Checks that the data directory is empty or contains a store that this member can open.</summary>
     public static List<Finding> CheckStore(Config config, NodeSettings settings)
     {
+        RocksLibrary.Preload();
         try
         {
             if (settings.Join is null)

@@ -1,6 +1,7 @@
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Shell;
+using Firecloud.Storage;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -12,17 +13,19 @@ internal static class NodeHost
 {
     /// <summary>Runs until a termination signal arrives or a node stops, and returns the exit code.</summary>
     /// <param name="name">The subject of the error message for a failed start.</param>
-    /// <param name="logFormat">The format of the log.</param>
+    /// <param name="settings">The settings of the first node.</param>
     /// <param name="configure">Adds the hosted services.</param>
-    public static async Task<int> RunAsync(string name, LogFormat logFormat, Action<HostApplicationBuilder> configure)
+    public static async Task<int> RunAsync(string name, NodeSettings settings, Action<HostApplicationBuilder> configure)
     {
         if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
         {
             Printer.PrintError($"{name} failed to start: {error}");
             return ExitCodes.CannotStart;
         }
+        if (settings.Storage.IsOnDisk)
+            RocksLibrary.Preload();
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        LineLoggerProvider.AddTo(builder.Logging, logFormat);
+        LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
         builder.Services.AddSingleton<IHostLifetime, SignalLifetime>();
         configure(builder);
         var host = builder.Build();

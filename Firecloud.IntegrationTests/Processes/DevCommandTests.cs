@@ -55,6 +55,10 @@ public sealed class DevCommandTests
             """;
         var config = pki.Write("dev.conf", settings.ReplaceLineEndings("\r\n"));
         var command = Dev("--config", config, "--data", Path.Combine(directory.Path, @"café data\new"));
+        // A node that searched its working directory for RocksDB would block on this pipe.
+        command.WorkingDirectory = directory.Path;
+        if (OperatingSystem.IsLinux())
+            Assert.Equal(0, (await Command.RunAsync(Command.Program("mkfifo", $"{directory.Path}/librocksdb.so"))).ExitCode);
         var value = new string('v', 200_000);
         await using (var killed = ServerProcess.Start(command))
         {

@@ -124,7 +124,7 @@ internal static class DevCommand
         List<NodeService> nodes = [];
         using var readiness = new ReadinessService(nodes, Describe(cluster, directory, settings));
         Console.WriteLine($"Starting {configs.Length} nodes...");
-        return await NodeHost.RunAsync("The local cluster", settings.LogFormat, builder =>
+        return await NodeHost.RunAsync("The local cluster", settings, builder =>
         {
             if (!parseResult.GetValue(VerboseOption))
                 builder.Logging.AddFilter(level => level >= readiness.MinLogLevel);

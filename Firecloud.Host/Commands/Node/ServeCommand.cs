@@ -50,7 +50,7 @@ internal static class ServeCommand
     private static Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
     {
         var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
-        return NodeHost.RunAsync(name, settings.LogFormat, builder =>
+        return NodeHost.RunAsync(name, settings, builder =>
         {
             builder.Services.AddSingleton(config).AddSingleton(settings);
             if (source is not null)

@@ -1,0 +1,39 @@
+using System.Runtime.CompilerServices;
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+/// <summary>Loads the native library of RocksDB.</summary>
+internal static class RocksLibrary
+{
+    /// <summary>
+    /// Loads the library without searching the working directory. The bindings search that directory first, so anyone who can
+    /// write to it could run code in this process. No other thread may use a relative path during the call.
+    /// </summary>
+    public static void Preload()
+    {
+        string workingDirectory;
+        try
+        {
+            workingDirectory = Directory.GetCurrentDirectory();
+            Directory.SetCurrentDirectory(workingDirectory);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return; // The process could not return to this directory, and cannot load a library from it either.
+        }
+        Directory.SetCurrentDirectory(AppContext.BaseDirectory);
+        try
+        {
+            RuntimeHelpers.RunClassConstructor(typeof(Native).TypeHandle);
+        }
+        catch (TypeInitializationException)
+        {
+            // Opening the store throws the same exception, and its caller reports it.
+        }
+        finally
+        {
+            Directory.SetCurrentDirectory(workingDirectory);
+        }
+    }
+}
