@@ -51,9 +51,9 @@ public partial class RepositoryConventionTests
     [Fact]
     public void Lines_without_string_literals_stay_within_the_column_limit()
     {
-        var isRaw = false;
         foreach (var (path, lines) in Sources())
         {
+            var isRaw = false;
             for (var i = 0; i < lines.Length; i++)
             {
                 var isText = isRaw || lines[i].Contains('"', StringComparison.Ordinal);

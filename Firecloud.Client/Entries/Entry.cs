@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
@@ -147,6 +148,7 @@ public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousVal
     internal IReadOnlyList<CollectionMember>? PreviousMembers { get; init; }
 
     // The compiler-generated method reads PreviousValue, which throws for a collection.
+    [SuppressMessage("Style", "IDE0051", Justification = "The generated ToString method calls it.")]
     private bool PrintMembers(StringBuilder builder)
     {
         builder.Append(PreviousType == EntryType.String ? $"PreviousValue = {PreviousValue}" : $"PreviousType = {PreviousType}");

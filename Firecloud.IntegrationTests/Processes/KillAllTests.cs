@@ -1,6 +1,5 @@
 using System.Globalization;
 using Firecloud.TestSupport.Clients;
-using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

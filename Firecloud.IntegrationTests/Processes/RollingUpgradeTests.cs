@@ -30,7 +30,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
     private string _lastToken = "";
     private volatile bool _isStopping;
 
-    private IFirecloudClient Client => _cluster.Client.WithTimeout(TimeSpan.FromSeconds(15));
+    private FirecloudClient Client => _cluster.Client.WithTimeout(TimeSpan.FromSeconds(15));
 
     private string SecretFile => Path.Combine(_cluster.RootDirectory, "secret");
 
