@@ -62,11 +62,13 @@ internal sealed class LocalCluster(int portOffset = 0)
         return null;
     }
 
-    private static bool CanBind(string address, SocketType type)
+    internal static bool CanBind(string address, SocketType type)
     {
         try
         {
-            using var socket = new Socket(AddressFamily.InterNetwork, type, ProtocolType.Unspecified);
+            // Only if the protocol is explicit does .NET let a TCP socket bind a port that has connections in TIME_WAIT.
+            var protocol = type == SocketType.Stream ? ProtocolType.Tcp : ProtocolType.Udp;
+            using var socket = new Socket(AddressFamily.InterNetwork, type, protocol);
             socket.Bind(IPEndPoint.Parse(address));
             return true;
         }

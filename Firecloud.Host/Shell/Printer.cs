@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
@@ -22,7 +23,7 @@ namespace Firecloud.Host.Shell;
 /// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
 /// exit code also reports the error.
 /// </remarks>
-internal static class Printer
+internal static partial class Printer
 {
     private const string Absent = "(absent)";
     private const string NoValue = "nothing";
@@ -210,6 +211,7 @@ internal static class Printer
 
     public static int PrintFailure(string status, string message, bool json, int code)
     {
+        message = HidePasswords(message);
         try
         {
             if (json)
@@ -229,13 +231,16 @@ internal static class Printer
     {
         try
         {
-            Console.Error.WriteLine($"firecloud: {EscapeAndIndent(message)}");
+            Console.Error.WriteLine($"firecloud: {EscapeAndIndent(HidePasswords(message))}");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             // The error message could not be printed. The exit code still tells the caller that the command failed.
         }
     }
+
+    /// <summary>Masks the password of each Redis URL, which a message can quote as an invalid argument or file name.</summary>
+    public static string HidePasswords(string message) => UrlPassword().Replace(message, "$1***@");
 
     public static int PrintResult(bool json, int code, string text, params (string Name, JsonNode? Value)[] fields) =>
         PrintResult(json, code, Encoding.UTF8.GetBytes(text), fields);
@@ -272,6 +277,10 @@ internal static class Printer
             text == placeholder || text == PreviousValueUnknown ? $@"\x{(int)text[0]:x2}{text[1..]}" : text
         );
     }
+
+    // A full path has only one of the two slashes.
+    [GeneratedRegex(@"(rediss?:[/\\]+[^\s:/\\]*:)\S*@")]
+    private static partial Regex UrlPassword();
 
     // Escapes a message and indents its continuation lines. A message can quote untrusted arguments or file contents, and the
     // indentation prevents a quoted line from being mistaken for a separate message.

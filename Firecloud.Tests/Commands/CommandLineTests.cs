@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using Firecloud.Host.Commands;
 using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
 using Xunit;
 
 namespace Firecloud.Tests.Commands;
@@ -53,7 +54,22 @@ public sealed class CommandLineTests
         Assert.Equal(("", ""), (parsed.GetValue<string>("--expected"), parsed.GetValue<string>("VALUE")));
     }
 
+    [Fact]
+    public void Parse_accepts_the_salvage_command_of_the_runbook() =>
+        Assert.Equal("KEY", Parse("export", "--salvage", "KEY", "FILE").GetValue<string>("--salvage"));
+
     [Theory]
+    [InlineData("redis://:p@ss@host:6379", "'redis://:***@host:6379'")]
+    [InlineData("--from=rediss://user:pass@host", "rediss://user:***@host'")]
+    [InlineData("redis://user@host:6379", "'redis://user@host:6379'")]
+    public void Error_message_hides_the_password_of_a_misplaced_URL(string argument, string expected) =>
+        Assert.Contains(expected, Printer.HidePasswords(GetParseError("import", "file", argument)), StringComparison.Ordinal);
+
+    [Theory]
+    [InlineData("Omit --prefix", "export", "file", "--salvage", "k", "--prefix", "p")]
+    [InlineData("--salvage applies only to a file", "export", "redis://host", "--salvage", "k")]
+    [InlineData("looks like an address", "export", "host:6379")]
+    [InlineData("looks like an address", "import", "host:6379,password=x")]
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("Unknown option '--value'", "scan", "--value")]
@@ -75,7 +91,7 @@ public sealed class CommandLineTests
     [InlineData("Options must follow the command", "--secret-file", "secret", "get", "key")]
     [InlineData("requires a value", "get", "key", "--node")]
     [InlineData("NAME must not be empty", "lock", "", "--", "true")]
-    [InlineData("FILE must not be empty", "export", "")]
+    [InlineData("FILE|URL must not be empty", "export", "")]
     [InlineData("--secret-file must not be empty", "get", "key", "--secret-file", "")]
     [InlineData("many", "member", "add", "a:1", "--votes", "many")]
     [InlineData("'stop' is not a valid MODE. Specify run, dry-run or pause.", "cell", "balancer", "stop")]
@@ -122,7 +138,7 @@ public sealed class CommandLineTests
         Parse("--help").Invoke(new InvocationConfiguration { Output = output });
         var lines = output.ToString().Split('\n').SkipWhile(line => !line.StartsWith("Commands:", StringComparison.Ordinal));
         var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]);
-        Assert.Equal(["serve", "get", "put", "delete", "status"], names.Take(5));
+        Assert.Equal(["serve", "dev", "get", "put", "delete", "status"], names.Take(6));
         Assert.DoesNotContain("--data", output.ToString(), StringComparison.Ordinal);
     }
 

@@ -1,3 +1,5 @@
+using System.Net;
+using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Settings;
@@ -26,7 +28,24 @@ public sealed class LocalClusterTests
             Assert.False(config.GetBoolean("akka.coordinated-shutdown.run-by-clr-shutdown-hook", true))
         );
 
+    [Fact]
+    public void Port_is_free_although_a_connection_of_the_stopped_cluster_is_still_closing()
+    {
+        // The socket never listens, because a child process of another test could briefly inherit a listener.
+        using var previous = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        using var peer = new TcpListener(IPAddress.Loopback, 0);
+        peer.Start();
+        previous.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        previous.Connect(peer.LocalEndpoint);
+        var address = $"{previous.LocalEndPoint}";
+        previous.Close();
+
+        Assert.True(LocalCluster.CanBind(address, SocketType.Stream));
+        Assert.False(LocalCluster.CanBind($"{peer.LocalEndpoint}", SocketType.Stream));
+    }
+
     [Theory]
+    [InlineData("akka.remote.firecloud-udp.hostname", "192.0.2.1")]
     [InlineData("firecloud.resp.listen", "*:7379")]
     [InlineData("firecloud.storage.data-dir", "data")]
     public void Dev_command_rejects_a_file_that_sets_an_address_or_the_storage(string setting, string value)

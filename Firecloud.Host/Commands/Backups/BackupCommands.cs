@@ -232,7 +232,12 @@ internal static class BackupCommands
         {
             Description = "Export only the intact elements of the corrupt collection that has this key.",
         };
-        TransferCommand.AddOptions(command, file, [prefix], [.. TransferCommand.ComparisonOptions, .. RedisOptions.All]);
+        TransferCommand.AddOptions(command, file, [prefix, salvage], [.. TransferCommand.ComparisonOptions, .. RedisOptions.All]);
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(salvage) is not null && result.GetResult(prefix) is not null)
+                result.AddError("--salvage exports one key. Omit --prefix.");
+        });
         command.SetAction(
             (parseResult, cancellationToken) =>
                 parseResult.GetValue(file) is { } url && RedisOptions.IsUrl(url)

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text;
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Host.Migration;
@@ -13,7 +14,7 @@ namespace Firecloud.Host.Commands.Backups;
 /// <param name="parsed">The command line.</param>
 /// <param name="name">The file or URL.</param>
 /// <param name="stop">A token that cancels the command.</param>
-internal sealed class TransferCommand(ParseResult parsed, string name, CancellationToken stop)
+internal sealed partial class TransferCommand(ParseResult parsed, string name, CancellationToken stop)
 {
     private static readonly Option<bool> Etcd = new("--etcd") { Description = "Read the output of etcdctl get -w json." };
     private static readonly Option<string?> Prefix = new("--prefix")
@@ -65,7 +66,11 @@ internal sealed class TransferCommand(ParseResult parsed, string name, Cancellat
             command.Options.Add(option);
         command.Validators.Add(result =>
         {
-            var isRedis = result.GetResult(location)?.Tokens is [var token] && RedisOptions.IsUrl(token.Value);
+            var text = result.GetResult(location)?.Tokens is [var token] ? token.Value : "";
+            // An export would report success after it has written a file with that name.
+            if (ServerAddress().IsMatch(text))
+                result.AddError("The argument looks like an address. Specify redis://HOST:PORT, or start a file name with ./");
+            var isRedis = RedisOptions.IsUrl(text);
             foreach (var option in isRedis ? forFile.Except(forRedis) : forRedis.Except(forFile))
             {
                 if (result.GetResult(option) is { Implicit: false })
@@ -117,6 +122,9 @@ internal sealed class TransferCommand(ParseResult parsed, string name, Cancellat
             return await ReportAndWriteAsync(transfer);
         }
     }
+
+    [GeneratedRegex(@"\A[^/\\]+:[0-9]{4,5}(?:,|(?:/[0-9]+)?\z)")]
+    private static partial Regex ServerAddress();
 
     private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
 

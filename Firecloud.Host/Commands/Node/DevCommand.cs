@@ -49,14 +49,16 @@ internal static class DevCommand
     // These settings come from the command line, so a configuration file that sets them is rejected.
     private static readonly string[] FixedSettings =
     [
-        "node",
-        "members",
-        "votes",
-        "join",
-        "resp.listen",
-        "http.listen",
-        "storage.kind",
-        "storage.data-dir",
+        "firecloud.node",
+        "firecloud.members",
+        "firecloud.votes",
+        "firecloud.join",
+        "firecloud.resp.listen",
+        "firecloud.http.listen",
+        "firecloud.storage.kind",
+        "firecloud.storage.data-dir",
+        "akka.remote.firecloud-udp.hostname",
+        "akka.remote.firecloud-udp.port",
     ];
 
     public static Command Create()
@@ -77,10 +79,10 @@ internal static class DevCommand
     public static Config[] BuildConfigs(LocalCluster cluster, string? directory, string? file)
     {
         var user = new SettingsLayer(ConfigOption.Name, file is null ? Config.Empty : ConfigFiles.Read(file));
-        if (Array.Find(FixedSettings, key => user.Values.HasPath($"firecloud.{key}")) is { } name)
+        if (Array.Find(FixedSettings, user.Values.HasPath) is { } name)
         {
             throw new ConfigurationException(
-                $"{file}: firecloud.{name} cannot be set for the local cluster. Use --data and --port-offset, or run 'firecloud serve'."
+                $"{file}: {name} cannot be set for the local cluster. Use --data and --port-offset, or run 'firecloud serve'."
             );
         }
         // The nodes share one heap, half of which may hold data.
