@@ -83,6 +83,24 @@ public sealed class RegistrarTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Restarted_member_waits_for_a_paused_node_that_may_have_joined()
+    {
+        var (paused, restarted) = (Create("paused", host: "other"), Create("restarted"));
+        await RenewAsync(Create("crashed"), 1, "crashed");
+        await RenewAsync(paused, 1);
+        await RenewAsync(restarted, 2 * Lease);
+        Assert.Equal("paused", restarted.Unresponsive);
+
+        for (var renewal = 0; renewal < 2; renewal++)
+        {
+            Assert.False(await restarted.TryClaimAsync());
+            await RenewAsync(paused, 1);
+            await RenewAsync(restarted, 1);
+        }
+        Assert.True(await restarted.TryClaimAsync());
+    }
+
+    [Fact]
     public async Task Leaving_member_marks_a_member_that_has_not_renewed_since_it_joined()
     {
         await RenewAsync(Create("joined"), 1);

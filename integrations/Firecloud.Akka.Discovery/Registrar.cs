@@ -7,6 +7,9 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 {
     public const int RenewalsPerLease = 10;
 
+    // The third version that a reader sees is the first whose renewal certainly started after the reader's first read.
+    private const int FreshVersion = 3;
+
     private Dictionary<string, Observation> _observations = [];
     private EntryVersion _version = EntryVersion.None;
     private bool _isMember;
@@ -41,7 +44,8 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 
         var current = new Dictionary<string, Observation>();
         var hasForeignMember = false;
-        foreach (var (other, version) in await Registration.ReadAllAsync(client, service).ConfigureAwait(false))
+        var all = await Registration.ReadAllAsync(client, service).ConfigureAwait(false);
+        foreach (var (other, version) in all)
         {
             var last = previous.GetValueOrDefault(other.Node);
             var isForeign = _hasExpired && other.IsMember && other.Node != self.Node && !members.Contains(other.Node);
@@ -52,12 +56,18 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
                     {
                         Age = last.Age + Interval,
                     }
-                    : new Observation(version, TimeSpan.Zero, isForeign ? last.ForeignRenewals + 1 : 0);
-            if (current[other.Node].Age < other.Lease)
-                continue;
-            if (MayExpire(other, members))
+                    : new Observation(version, TimeSpan.Zero, last.Versions + 1, isForeign ? last.ForeignRenewals + 1 : 0);
+        }
+        // A node can be paused after it has joined and before it has set its mark.
+        var hasMember = all.Exists(r => r.Value.IsMember);
+        var mayLackMark = all.Exists(r =>
+            !r.Value.IsMember && !HasOwnEndpoint(r.Value) && current[r.Value.Node].Versions < FreshVersion
+        );
+        foreach (var (other, version) in all.Where(r => current[r.Value.Node].Age >= r.Value.Lease))
+        {
+            if (MayExpire(other, members, hasMember, mayLackMark))
                 await client.CompareAndDeleteAsync(other.Key(service), version).ConfigureAwait(false);
-            else
+            else if (members.Count > 0 || !HasOwnEndpoint(other))
                 Unresponsive = other.Node;
         }
         _hasExpired &= hasForeignMember;
@@ -94,10 +104,12 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 
     // No timeout distinguishes a paused member from a crashed one. A member is gone only if its cluster has removed it, or if
     // another process listens on its port.
-    private bool MayExpire(Registration other, IReadOnlyCollection<string> members) =>
+    private bool MayExpire(Registration other, IReadOnlyCollection<string> members, bool hasMember, bool mayLackMark) =>
         members.Count > 0
             ? !members.Contains(other.Node)
-            : !other.IsMember || (other.Host, other.Port) == (self.Host, self.Port) || ReplacesCluster;
+            : ReplacesCluster || (other.IsMember ? HasOwnEndpoint(other) && !mayLackMark : HasOwnEndpoint(other) || !hasMember);
+
+    private bool HasOwnEndpoint(Registration other) => (other.Host, other.Port) == (self.Host, self.Port);
 
     private async Task<IEnumerable<string>> ReadMembersAsync() =>
         (await Registration.ReadAllAsync(client, service).ConfigureAwait(false))
@@ -117,5 +129,5 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
         } while (!result.Swapped);
     }
 
-    private readonly record struct Observation(EntryVersion Version, TimeSpan Age, int ForeignRenewals);
+    private readonly record struct Observation(EntryVersion Version, TimeSpan Age, int Versions, int ForeignRenewals);
 }
