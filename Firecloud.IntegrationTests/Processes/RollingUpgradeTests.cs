@@ -65,13 +65,19 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var completed = new int[steps.Length];
         Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
 
+        // The backup tool of a build before 1.0 is refused by newer nodes, and while newer clients run transactions.
+        var hasSameBackups = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
+
         var result = await strings.RunAsync(async () =>
         {
             try
             {
                 await CheckAsync("Started the old build");
                 await RollAsync(NewBuild, "Upgraded", otherBuild: OldBuild);
+                await BackUpAsync(hasSameBackups ? OldBuild : NewBuild, "upgraded");
                 await RollAsync(OldBuild, "Rolled back", otherBuild: NewBuild);
+                if (hasSameBackups)
+                    await BackUpAsync(NewBuild, "rolled-back");
             }
             finally
             {
@@ -84,6 +90,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         Assert.True(held.IsHeld);
         await TransferAsync();
         await CheckCollectionsAsync();
+        await BackUpAsync(OldBuild, "idle");
         for (var node = 0; node < _cluster.Count; node++)
             await _cluster.UntilAsync(node, status => status.Members.All(member => member.DifferingShards == 0));
         output.WriteLine($"Strings: {result}");
@@ -104,12 +111,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
                 await UntilReadyAsync();
                 await CheckAsync($"{verb} node {node}");
             }
-            var file = Path.Combine(_cluster.RootDirectory, $"{verb}.backup");
             await RunToolAsync(otherBuild, "status", "--timeout", "30000");
-            // The compatibility promise starts with 1.0, and earlier builds have another backup protocol.
-            var isPromised = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
-            await RunToolAsync(isPromised ? otherBuild : build, "backup", file);
-            await RunToolAsync(NewBuild, "backup", "verify", file);
         }
 
         async Task CheckAsync(string stage)
@@ -178,6 +180,13 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var result = await Command.RunAsync(command);
         Assert.True(result.ExitCode == 0, $"'{arguments[0]}' failed with {build}: {result}");
         return result.Output.Trim();
+    }
+
+    private async Task BackUpAsync(string build, string name)
+    {
+        var file = Path.Combine(_cluster.RootDirectory, $"{name}.backup");
+        await RunToolAsync(build, "backup", file);
+        await RunToolAsync(NewBuild, "backup", "verify", file);
     }
 
     private async Task TransferAsync()
