@@ -28,7 +28,9 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
 
     private readonly HashSet<StoreSnapshot> _snapshots = [];
 
-    /// <summary>Takes a snapshot of the database and of the changes that may be missing from it.</summary>
+    /// <summary>
+    /// Takes a snapshot of the database, including the buffered changes that may not have been written to it yet.
+    /// </summary>
     public IStoreSnapshot CreateSnapshot(RocksChanges syncing, RocksChanges pending)
     {
         var snapshot = new StoreSnapshot(this, db.CreateSnapshot(), [.. RocksChanges.Combine(syncing, pending, _ => true)]);

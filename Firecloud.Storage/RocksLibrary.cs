@@ -20,7 +20,7 @@ internal static class RocksLibrary
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            return; // The process could not return to this directory, and cannot load a library from it either.
+            return; // The working directory is inaccessible, so it could not be restored, and no library can be loaded from it.
         }
         Directory.SetCurrentDirectory(AppContext.BaseDirectory);
         try

@@ -346,7 +346,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         batch = RequestValidation.MarkInvalid(batch, caller, _node.Settings.Limits);
         for (var i = 0; i < batch.Requests.Count; i++)
         {
-            // The audit of writes includes those that are denied.
+            // If auditing is enabled, the audit log already records denied writes, so only denied reads are logged here.
             if (batch.Requests[i] is { IsDenied: true } denied && (_audit is null || denied.Operation.IsRead))
                 _denials.Log(_node, caller, $"{denied.Operation.Kind}", denied.Key.Span);
         }

@@ -141,7 +141,7 @@ internal sealed class SettingsReloader : IDisposable
             .Concat([security.Certificate, security.CertificateKey, security.ClientCa, security.ClientCrl])
             .Where(path => path.Length > 0);
 
-    // A reload never turns a protection on or off, so a file that has lost some of its lines cannot open the node.
+    // A reload never enables or disables a security feature, so that a truncated file cannot leave the node unprotected.
     private static (string Name, object Value)[] GetFixedSettings(NodeSettings settings) =>
         [
             ("firecloud.security.secrets", settings.Access.HasSecret),

@@ -33,8 +33,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     }
 
     /// <summary>Enumerates the elements on the intact pages of a key's tree as the chunks of a smaller collection.</summary>
-    /// <param name="key">The key, which must not be written meanwhile.</param>
-    /// <param name="onCounted">Receives the number of intact elements and the number that the root states.</param>
+    /// <param name="key">The key, which must not be written during the enumeration.</param>
+    /// <param name="onCounted">Receives the number of intact elements and the total number that is stored in the root.</param>
     public async IAsyncEnumerable<BackupRecord> SalvageAsync(Key key, Action<long, long> onCounted)
     {
         if (await GetAsync(key).ConfigureAwait(false) is not { IsRoot: true } record)
@@ -52,7 +52,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         await CheckUnchangedAsync().ConfigureAwait(false);
         onCounted(intact, TreeRoot.GetCount(record.Value));
 
-        // After a write, garbage collection deletes pages whose elements still exist.
+        // A write replaces pages, which garbage collection then deletes. Their elements would wrongly appear to be lost.
         async Task CheckUnchangedAsync()
         {
             if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)

@@ -46,7 +46,9 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     public static string[] GetNodes(FirecloudClient client, Cell cell) =>
         [.. client.Nodes.GetContacts(cell.Id).Union(Membership.From(cell.Members).Nodes)];
 
-    /// <summary>Fails a scan if the client has followed a recreated cluster, which lacks the remaining keys.</summary>
+    /// <summary>
+    /// Throws if the cluster was recreated since this view was fetched, because a scan may then have missed keys.
+    /// </summary>
     public async Task ThrowIfRecreatedAsync(FirecloudClient client, string operation, CancellationToken cancellationToken)
     {
         var current = await FetchAsync(client, cancellationToken).ConfigureAwait(false);
@@ -63,8 +65,8 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         return new BackupHeader(ClusterId, startedAt, Configuration.Epoch, Configuration.Shards, [.. members]);
     }
 
-    // A member's address can lead to another cluster. Its response counts only if no node has the preferred cluster ID, which
-    // is the case until the client has noticed that its cluster was recreated.
+    // A node of another cluster may have taken a member's address. Its response is used only if no responding node has the
+    // preferred cluster ID, which happens when the cluster was recreated and the client has not noticed yet.
     private static async Task<ClusterView> FetchAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,

@@ -116,7 +116,7 @@ public static class FirecloudBackup
             await MergeAsync(client, writer, merged, OnCopied, cancellationToken).ConfigureAwait(false);
         // If the registration had expired in the meantime, the cluster could have deleted pages before they were read.
         await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
-        // The snapshot has no promises, so the first ballot of the next epoch serves as the upper bound.
+        // The snapshot does not include promised ballots, so the first ballot of the next epoch is used as their upper bound.
         var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
         step.Complete();
         return (summary, null);

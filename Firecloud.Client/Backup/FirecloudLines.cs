@@ -92,8 +92,8 @@ public static class FirecloudLines
         }
     }
 
-    /// <summary>Exports the elements of a corrupt collection that can still be read.</summary>
-    /// <returns>The number of those elements, and the number that the collection should have.</returns>
+    /// <summary>Exports the intact elements of a corrupt collection.</summary>
+    /// <returns>The number of exported elements, and the number that the collection should have.</returns>
     internal static async Task<(long Intact, long Total)> SalvageAsync(
         FirecloudClient client,
         string key,

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>A description of a key's state that has a fixed size and does not depend on how the value is stored.</summary>
+/// <summary>A fixed-size summary of a key's state, which does not depend on how the value is stored.</summary>
 /// <param name="Digest">The hash of the value.</param>
 /// <param name="ExpiresAt">The <see cref="BackupRecord.ExpiresAt"/> of the key.</param>
 /// <param name="LeaseMs">The <see cref="BackupRecord.LeaseMs"/> of the key.</param>
@@ -24,7 +24,7 @@ internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long 
 
     public byte[] Encode() => MemoryMarshal.AsBytes<KeySummary>([this]).ToArray();
 
-    // An import restarts a lease.
+    // A key with a lease always counts as live, because an import restarts the lease.
     public bool IsLive(long nowMs) => ExpiresAt == 0 || ExpiresAt > nowMs || LeaseMs > 0;
 
     /// <summary>Describes how the key differs in the target, or returns null if it is equal.</summary>
@@ -33,13 +33,15 @@ internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long 
         : !HasSameExpiry(target) ? "The expirations differ."
         : null;
 
-    // Redis has no leases, so a lease also equals the fixed time at which it ends.
+    // Redis has no leases, so a lease matches a fixed expiration if both end at the same time.
     private bool HasSameExpiry(KeySummary other) =>
         LeaseMs > 0 && other.LeaseMs > 0 ? LeaseMs == other.LeaseMs
         : ExpiresAt == 0 || other.ExpiresAt == 0 ? (ExpiresAt, LeaseMs) == (other.ExpiresAt, other.LeaseMs)
         : Math.Abs(ExpiresAt - other.ExpiresAt) <= ExpiryToleranceMs;
 
-    /// <summary>Summarizes consecutive keys. The digest of a collection is the hash of its flat encoding.</summary>
+    /// <summary>
+    /// Builds the summaries of keys, one key at a time. A collection is hashed as if it were stored as one value.
+    /// </summary>
     internal sealed class Builder : IDisposable
     {
         private readonly XxHash128 _hash = new();

@@ -13,7 +13,9 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
     /// <summary>Gets the bytes that are prepended to each key.</summary>
     public byte[] Prefix { get; init; } = [];
 
-    /// <summary>Gets a value indicating whether a comparison reports the keys that exceed the limits.</summary>
+    /// <summary>
+    /// Gets a value indicating whether size validation is left to the comparison, which reports oversized keys.
+    /// </summary>
     public bool IsCompared { get; init; }
 
     public double Fraction => input.CanSeek ? (double)input.Position / Math.Max(1, input.Length) : 0;

@@ -79,7 +79,8 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         await SavePageAsync().ConfigureAwait(false);
         return snapshot.Failure;
 
-        // A restore would revive a lease that has ended, but no wall clock decides that. A takeover, for example, restarts it.
+        // Expired leases are omitted, because a restore would restart them. The wall clock cannot prove that a lease has expired,
+        // because a change of owner, for example, extends it. A get therefore checks each key whose lease appears to be overdue.
         async Task SavePageAsync()
         {
             var overdue = page.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);
@@ -96,7 +97,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         bool IsOverdue(Record record) => Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs);
     }
 
-    // A key whose get fails counts as existing, because a lease may last longer than its duration, but not shorter.
+    // If a get fails, the key is assumed to exist, because a lease may end late but must never end early.
     private async Task<HashSet<Key>> FindExistingAsync(Key[] keys)
     {
         var gets = keys.Select(key => client.RunAsync(key.Bytes, Operation.Get, GetTimeout, stop));

@@ -28,7 +28,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>Returns the number of keys for which the comparison had the given result.</summary>
     public long Count(KeyStatus status) => _counts[(int)status];
 
-    /// <summary>Reads the source without a comparison, so that an invalid one fails before anything is written.</summary>
+    /// <summary>Validates the source without comparing it, so that invalid input fails before anything is written.</summary>
     public Task CheckAsync(IProgress<BulkProgress>? progress) =>
         ReadAsync(source, "check", progress, each => Measure(each.Record));
 
@@ -75,11 +75,11 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         }
     }
 
-    /// <summary>Returns the keys that are not equal. Call this method only once.</summary>
+    /// <summary>Returns the missing, different, extra and unsupported keys. Call this method only once.</summary>
     public IEnumerable<(KeyStatus Status, byte[] Key, string Reason)> ReadFindings() =>
         _findings.Read().Chunk(3).Select(parts => ((KeyStatus)parts[0][0], parts[1], Encoding.UTF8.GetString(parts[2])));
 
-    /// <summary>Writes the keys that the comparison has selected, or all keys of the source if there was none.</summary>
+    /// <summary>Writes the keys that the comparison has selected, or all keys of the source if no comparison has run.</summary>
     /// <exception cref="FirecloudException">A key could not be read or written.</exception>
     public async Task WriteAsync(string stepName, bool deletesExtraKeys, IProgress<BulkProgress>? progress)
     {

@@ -9,14 +9,14 @@ internal interface ITransferSource
     /// <summary>Gets the fraction of the keys that have been read, or 0 if it is unknown.</summary>
     double Fraction { get; }
 
-    /// <summary>Returns all keys in any order, or throws. If a key occurs more than once, its last value counts.</summary>
+    /// <summary>Returns all keys in any order, and throws if it cannot. If a key is repeated, its last value wins.</summary>
     IAsyncEnumerable<SourceRecord> ReadAsync();
 }
 
 /// <summary>A store to which a <see cref="Transfer"/> writes.</summary>
 internal interface ITransferTarget : ITransferSource
 {
-    /// <summary>Makes all later versions higher than those of an epoch of the source.</summary>
+    /// <summary>Ensures that the target's future versions are higher than all versions of the given source epoch.</summary>
     Task RaiseEpochAsync(uint sourceEpoch);
 
     Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step);
@@ -29,7 +29,10 @@ internal interface ITransferTarget : ITransferSource
 /// <param name="Error">The reason why Firecloud does not support the key, or null.</param>
 internal readonly record struct SourceRecord(BackupRecord Record, string? Error = null)
 {
-    /// <summary>Creates the record of a key whose value was not read. Its empty hash differs from every stored value.</summary>
+    /// <summary>
+    /// Creates the record of a key whose value was not read. Its placeholder value is a hash without fields, which equals no
+    /// stored value.
+    /// </summary>
     public static SourceRecord Unsupported(byte[] key, string error) =>
         new(new BackupRecord(key, [], RecordVersion.None, 0) { ValueKind = ValueKind.Hash }, error);
 }

@@ -29,7 +29,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     private const double GrowthFactor = 1.25;
 
-    // Smaller batches cannot shorten the latency of a slow network or disk, so the target is at least this multiple of it.
+    // The latency target is at least this multiple of the lowest observed latency, because smaller batches cannot compensate for
+    // a slow network or disk.
     private const int MinLatencyFactor = 4;
 
     private static readonly TimeSpan TargetLatency = TimeSpan.FromMilliseconds(10);

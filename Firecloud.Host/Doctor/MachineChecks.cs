@@ -73,8 +73,8 @@ internal static class MachineChecks
         }
     }
 
-    // Returns true if the process that uses the UDP port is this node. The lock of the store also distinguishes it from another
-    // node that is configured with the same address.
+    // Returns true if the process that uses the UDP port is this node. The store's file lock is checked where possible, because a
+    // connection attempt cannot distinguish this node from another one that is configured with the same address.
     private static async Task<bool> IsRunningAsync(Config config, NodeSettings settings)
     {
         if (settings.Storage.IsOnDisk && OperatingSystem.IsLinux())

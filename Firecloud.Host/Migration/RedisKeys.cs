@@ -5,7 +5,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Migration;
 
-/// <summary>The keys of a Redis server as one side of a <see cref="Transfer"/>.</summary>
+/// <summary>The keys of a Redis server as the source or target of a <see cref="Transfer"/>.</summary>
 internal sealed class RedisKeys : ITransferTarget
 {
     private const int MaxCommandsInFlight = 2000;
@@ -39,7 +39,7 @@ internal sealed class RedisKeys : ITransferTarget
     {
         foreach (var database in _databases)
         {
-            // The library ignores the response to its own SELECT, and would use the wrong database after a failure.
+            // StackExchange.Redis ignores the response to its implicit SELECT, and would use the wrong database if that failed.
             if (database.Number != 0)
                 await _session.SendAsync(database.Number, "SELECT", database.Number);
             await foreach (var each in new RedisReader(_session, database, _limits).ReadAsync())
@@ -69,7 +69,7 @@ internal sealed class RedisKeys : ITransferTarget
                 Send("UNLINK", record.Key, []);
             var (command, arguments) = CreateWrite(record);
             Send(command, record.Key, arguments);
-            // If the key expired before its last chunk, that chunk would create it again.
+            // Set the expiration last. If the key expired between two chunks, the later chunk would recreate it.
             if (record.ExpiresAt != 0 && record.EndOffset == record.Count)
                 Send("PEXPIREAT", record.Key, [record.ExpiresAt]);
             await AdvanceAsync(step, record.KeyCount, record.Size);
@@ -101,7 +101,7 @@ internal sealed class RedisKeys : ITransferTarget
         };
     }
 
-    // The longest prefix decides, so that the mapping is reversible.
+    // A key belongs to the database with the longest matching prefix, so that an export reverses the mapping of an import.
     private RedisDatabase GetDatabase(byte[] key) => _databases.First(database => key.AsSpan().StartsWith(database.Prefix));
 
     private void Send(string command, byte[] key, IEnumerable<object> arguments)

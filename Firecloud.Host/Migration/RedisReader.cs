@@ -108,7 +108,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
             : [];
     }
 
-    // Every chunk has the total count, which is known only after the last page.
+    // The chunks are buffered, because each one carries the total element count, which is known only after the last page.
     private async Task<IEnumerable<SourceRecord>> ReadCollectionAsync(KeyInfo key, CollectionType type)
     {
         var (chunks, count, isReturned) = (new Spool(), 0L, false);
@@ -190,7 +190,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         } while (cursor != "0");
     }
 
-    // Returns a record without a value, or null if the key no longer exists. This read follows that of the value, so that a
+    // Returns a record without a value, or null if the key no longer exists. The expiration is read after the value, so that a
     // collection that expires between two pages is omitted instead of truncated.
     private async Task<BackupRecord?> ReadExpiryAsync(KeyInfo key)
     {
@@ -203,7 +203,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
             : new([.. database.Prefix, .. key.Name], [], RecordVersion.None, ms == NoExpiry ? 0 : originMs + ms);
     }
 
-    // The size is the server's estimate.
+    // Bytes is the estimate that MEMORY USAGE returns.
     private readonly record struct KeyInfo(byte[] Name, string Type, long Bytes);
 
     private sealed record CollectionType(

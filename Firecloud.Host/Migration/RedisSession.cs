@@ -4,8 +4,8 @@ using StackExchange.Redis;
 
 namespace Firecloud.Host.Migration;
 
-/// <summary>A connection to one process of a standalone Redis primary.</summary>
-/// <remarks>The methods throw <see cref="FirecloudRefusedException"/>, whose message never has the password.</remarks>
+/// <summary>A connection to a standalone Redis primary, which must not restart during the session.</summary>
+/// <remarks>The methods throw <see cref="FirecloudRefusedException"/>, whose message never contains the password.</remarks>
 /// <param name="options">The address and the credentials.</param>
 internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 {
@@ -28,14 +28,14 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     public async Task ConnectAsync()
     {
         options.Protocol = RedisProtocol.Resp2;
-        options.AllowAdmin = true; // INFO
+        options.AllowAdmin = true; // Required for the INFO command.
         options.AbortOnConnectFail = true;
         options.ConnectRetry = 1;
         options.ConnectTimeout = ConnectTimeoutMs;
         options.AsyncTimeout = TimeoutMs;
         options.BacklogPolicy = BacklogPolicy.FailFast;
         options.IncludeDetailInExceptions = false;
-        // These features would need further rights.
+        // Disable the features of StackExchange.Redis that would need additional ACL permissions.
         options.TieBreaker = options.ConfigurationChannel = "";
         options.CommandMap = CommandMap.Create(["SUBSCRIBE", "CONFIG", "CLUSTER"], available: false);
         try
@@ -94,12 +94,13 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     private FirecloudRefusedException CreateError(string message) => new(Describe(message));
 
-    // A server quotes the arguments of a command that it does not know, which can be AUTH.
+    // Masks the password, because a server that does not recognize AUTH quotes the command's arguments in its error.
     private string Describe(string message) =>
         $"Redis at {EndPointCollection.ToString(options.EndPoints[0])}: "
         + (options.Password is [_, ..] password ? message.Replace(password, "***", StringComparison.Ordinal) : message);
 
-    // Version numbers do not identify the features of forks, and a call without arguments needs no rights.
+    // Probes for a command, because the version of a Redis fork does not identify its features. A call without arguments needs no
+    // ACL permission.
     private async Task<bool> HasCommandAsync(string command)
     {
         try

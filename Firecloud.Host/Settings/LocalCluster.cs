@@ -66,7 +66,7 @@ internal sealed class LocalCluster(int portOffset = 0)
     {
         try
         {
-            // Only if the protocol is explicit does .NET let a TCP socket bind a port that has connections in TIME_WAIT.
+            // .NET lets a TCP socket bind a port that has connections in TIME_WAIT only if the protocol is specified.
             var protocol = type == SocketType.Stream ? ProtocolType.Tcp : ProtocolType.Udp;
             using var socket = new Socket(AddressFamily.InterNetwork, type, protocol);
             socket.Bind(IPEndPoint.Parse(address));

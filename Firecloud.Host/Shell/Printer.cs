@@ -239,7 +239,9 @@ internal static partial class Printer
         }
     }
 
-    /// <summary>Masks the password of each Redis URL, which a message can quote as an invalid argument or file name.</summary>
+    /// <summary>
+    /// Masks the passwords of Redis URLs, because an error message can quote a URL as an argument or file name.
+    /// </summary>
     public static string HidePasswords(string message) => UrlPassword().Replace(message, "$1***@");
 
     public static int PrintResult(bool json, int code, string text, params (string Name, JsonNode? Value)[] fields) =>
@@ -278,7 +280,7 @@ internal static partial class Printer
         );
     }
 
-    // A full path has only one of the two slashes.
+    // One slash is enough to match, because converting a URL to a full file path collapses "//".
     [GeneratedRegex(@"(rediss?:[/\\]+[^\s:/\\]*:)\S*@")]
     private static partial Regex UrlPassword();
 

@@ -12,7 +12,7 @@ namespace Firecloud.Host.Startup;
 internal static class NodeHost
 {
     /// <summary>Runs until a termination signal arrives or a node stops, and returns the exit code.</summary>
-    /// <param name="name">The subject of the error message for a failed start.</param>
+    /// <param name="name">The name that precedes "failed to start" in an error message.</param>
     /// <param name="settings">The settings of the first node.</param>
     /// <param name="configure">Adds the hosted services.</param>
     public static async Task<int> RunAsync(string name, NodeSettings settings, Action<HostApplicationBuilder> configure)

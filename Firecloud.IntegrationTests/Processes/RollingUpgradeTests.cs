@@ -65,7 +65,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var completed = new int[steps.Length];
         Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
 
-        // The backup tool of a build before 1.0 is refused by newer nodes, and while newer clients run transactions.
+        // A backup by a build from before 1.0 fails on newer nodes, and also while newer clients run transactions.
         var hasSameBackups = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
 
         var result = await strings.RunAsync(async () =>

@@ -5,13 +5,15 @@ namespace Firecloud.Protocol.Messages;
 /// <summary>Specifies what a <see cref="SnapshotRequest"/> does. The values are part of the wire format.</summary>
 internal enum SnapshotStep : byte
 {
-    /// <summary>Returns the configuration of a replica that could take a snapshot.</summary>
+    /// <summary>Returns the replica's configuration if the replica can take a snapshot.</summary>
     Probe = 1,
 
     /// <summary>Takes the snapshot, returns the configuration, and holds back all other output of the replica.</summary>
     Pause = 2,
 
-    /// <summary>Ends the pause and renews the snapshot. Success proves that the pause had not ended by itself.</summary>
+    /// <summary>
+    /// Ends the pause and extends the snapshot's lifetime. Success proves that the pause had not ended earlier.
+    /// </summary>
     Resume = 3,
 
     /// <summary>Returns the first records of an interval.</summary>
@@ -24,7 +26,7 @@ internal enum SnapshotStep : byte
 /// <summary>A backup's request to one replica. See docs/internals/backups.md.</summary>
 /// <param name="Step">The action.</param>
 /// <param name="Id">The random ID of the snapshot, for which a replica receives at most one Pause.</param>
-/// <param name="PauseMs">The time after which a pause ends by itself, in milliseconds.</param>
+/// <param name="PauseMs">The timeout of the pause, in milliseconds.</param>
 /// <param name="Interval">The keys to read.</param>
 internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int PauseMs, KeyInterval Interval)
 {
@@ -42,7 +44,7 @@ internal sealed record SnapshotResponse(bool IsDone)
     /// <summary>Gets the replica's wall-clock time in response to a Probe or a Pause, in Unix milliseconds.</summary>
     public long WallMs { get; init; }
 
-    /// <summary>Gets the number of users' keys in response to a Probe or a Pause.</summary>
+    /// <summary>Gets the number of user keys in response to a Probe or a Pause.</summary>
     public long KeyCount { get; init; }
 
     /// <summary>Gets the records that were read, in key order and including tombstones.</summary>

@@ -5,14 +5,14 @@ namespace Firecloud.Protocol.Ranges;
 
 /// <summary>Reads the snapshots that the members of one cell have taken in one epoch.</summary>
 /// <param name="id">The ID of the snapshots.</param>
-/// <param name="state">The response of one of the members.</param>
+/// <param name="state">One member's response to a Probe or a Pause, which provides the configuration and the key count.</param>
 /// <param name="members">The members.</param>
 internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable<Member> members)
 {
     private const int ReadTimeoutMs = 2000;
     private const int MaxReadAttempts = 5;
 
-    // The first members that form a quorum are read.
+    // Reads go to the shortest prefix of this list that forms a quorum.
     private readonly List<Member> _members = [.. members.OrderByDescending(member => GetVotes(state.Configuration!, member))];
 
     public Configuration Configuration => state.Configuration!;
@@ -95,7 +95,7 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
         /// <summary>Gets the records that have been read but not consumed, in key order.</summary>
         public Queue<KeyedRecord> Records { get; } = [];
 
-        /// <summary>Gets or sets the keys after those records, or null if none remain.</summary>
+        /// <summary>Gets or sets the interval that has not been read yet, or null if the read is complete.</summary>
         public KeyInterval? Unread { get; set; } = interval;
     }
 }

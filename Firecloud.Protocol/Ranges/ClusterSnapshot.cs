@@ -1,14 +1,16 @@
-// The replicas take their snapshots at different times, but send nothing until all of them have one. The snapshots are therefore
-// the state that a power loss could have left at that instant, and they are read as the cluster would recover from it. See
-// docs/internals/backups.md.
+// The replicas take their snapshots at different times, but then hold back their messages until all of them have a snapshot.
+// Together, the snapshots are therefore a state that a power loss at that instant could have left. This class reads them by the
+// rules that the cluster would use to recover from that power loss. See docs/internals/backups.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>The state machine that takes and reads one snapshot of all cells. Its host sends the rounds.</summary>
-/// <param name="id">A new random number.</param>
+/// <summary>
+/// The state machine that takes and reads one snapshot of all cells. The caller sends the requests of each round.
+/// </summary>
+/// <param name="id">The ID of the snapshot, which must be a new random number.</param>
 /// <param name="home">A recent configuration of any cell, which provides the addresses of the members.</param>
 /// <param name="missing">The shards that a partial backup omits.</param>
 internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet missing)
@@ -19,7 +21,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         new(ReservedKeys.Interval.End!, null),
     ];
 
-    // Each slot is read once, because two quorums can differ about a commit that was in flight.
+    // Each commit slot is read only once, because two quorums can disagree about a commit that was in flight.
     private readonly Dictionary<UInt128, CommitRecord?> _slots = [];
     private Member[] _paused = [];
     private CellSnapshot[] _cells = [];
@@ -28,7 +30,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
     /// <summary>Gets the reason why the snapshot could not be taken or read, or null.</summary>
     public string? Failure { get; private set; }
 
-    /// <summary>Gets the time of the snapshot on the slowest clock, in Unix milliseconds.</summary>
+    /// <summary>Gets the earliest wall-clock time that a replica reported for its snapshot, in Unix milliseconds.</summary>
     public long WallMs { get; private set; }
 
     /// <summary>Gets the approximate number of keys.</summary>
@@ -58,11 +60,11 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
             WallMs = pause.Done.Min(done => done.Response.WallMs);
     }
 
-    /// <summary>Creates a round for all replicas that may have the snapshot, with which the host renews or releases it.</summary>
+    /// <summary>Creates a round that renews or releases the snapshot at all replicas that may have it.</summary>
     public SnapshotRound CreateRound(SnapshotStep step, int timeoutMs) =>
         new(_paused, new(step, id, 0, KeyInterval.All), timeoutMs);
 
-    /// <summary>Returns the rounds that read the keys of users. The result is incomplete after a <see cref="Failure"/>.</summary>
+    /// <summary>Returns the rounds that read all user keys. The result is incomplete after a <see cref="Failure"/>.</summary>
     /// <param name="add">Receives each key that has a value, in key order.</param>
     public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)
     {
@@ -128,7 +130,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
                 if (!cursors[i].Records.TryPeek(out var next) || next.Key != key)
                     continue;
                 cursors[i].Records.Dequeue();
-                // As in a pull, the source of a move counts only if the target has no record.
+                // For a moving shard, the source cell's record is used only if the target cell has no record.
                 var rank = Array.IndexOf(GetCells(key), cells[i]);
                 if (rank == 0 || (rank > 0 && found is null))
                     found = next.Stored.Record;
@@ -172,7 +174,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         other.Shards == home.Shards
         && (other.Placement.Map.IsOfSameCluster(home.Placement.Map) || other.Placement.Cell == home.Placement.Cell);
 
-    // Returns the cell that serves a shard, the target and the source of its move, or no cell.
+    // Returns the cell that serves a shard, or the target and source cells if it is moving. Returns none if one is missing.
     private static CellSnapshot[] FindCells(List<CellSnapshot> cells, int shard)
     {
         if (WithRole(ShardRole.Serving).FirstOrDefault() is { } serving)

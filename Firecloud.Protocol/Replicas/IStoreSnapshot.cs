@@ -6,8 +6,9 @@ namespace Firecloud.Protocol.Replicas;
 internal interface IStoreSnapshot : IDisposable
 {
     /// <summary>
-    /// Enumerates the first records of an interval in key order. A key that was created later may appear with
-    /// <see cref="StoredRecord.None"/>, which bounds the cost. The store must not change during the enumeration.
+    /// Enumerates the first records of an interval in key order. A key that was created after the snapshot may appear with
+    /// <see cref="StoredRecord.None"/>, because skipping such keys could take unbounded time. The store must not change during
+    /// the enumeration.
     /// </summary>
     IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount);
 }

@@ -31,7 +31,7 @@ internal static class RangePageServer
     // The transport drops a message that exceeds the largest record by more than 2 MiB.
     private const int MaxPageBytes = 1 << 20;
 
-    /// <summary>Returns the size of a paced page, given the size of a client's page, in bytes.</summary>
+    /// <summary>Returns the page size for bulk reads, given the page size for ordinary reads, in bytes.</summary>
     public static int GetBulkPageBytes(int maxBytes) => Math.Min(BulkPageFactor * maxBytes, MaxPageBytes);
 
     /// <summary>Reads the first records of an interval.</summary>

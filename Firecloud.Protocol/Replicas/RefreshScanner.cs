@@ -28,7 +28,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// <summary>The total size of the values at which a batch ends, because the owner reads them from a quorum.</summary>
     public const int MaxValueBytes = 1 << 20;
 
-    /// <summary>The time for which a scan rests at its end, or after a batch that has changed nothing.</summary>
+    /// <summary>The delay after a scan has reached its end, or after a batch that has changed nothing.</summary>
     public const int RestMs = 200;
 
     /// <summary>The time after which a scan continues without a response.</summary>
@@ -59,7 +59,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     public static long GetLagMs(IRecordStore store, long wallMs) =>
         store.GetDueKeys(wallMs - GraceMs, 1) is [var oldest] ? wallMs - GraceMs - oldest.At : 0;
 
-    /// <summary>Continues the scans whose rest or timeout has ended.</summary>
+    /// <summary>Continues the scans whose delay or response timeout has elapsed.</summary>
     /// <param name="configuration">The installed configuration.</param>
     /// <param name="usable">The members that are reachable and voting.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
@@ -78,14 +78,15 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         }
     }
 
-    /// <summary>Handles the completion of a batch, and sends the next one unless the scan must rest.</summary>
+    /// <summary>Handles the completion of a batch, and sends the next batch either immediately or after a delay.</summary>
     public void OnResponse(RefreshResponse response)
     {
         if (Array.Find(_scans, s => s.Id == response.Id && s.Awaited.Contains(response.From)) is not { } scan)
             return;
         scan.Awaited = scan.Awaited.Without(response.From);
         scan.MayContinue |= response.HasWritten;
-        // This scan visits each key only once, so it cannot spin. Its batches stay on this node, so they may exceed a frame.
+        // The NewlyDue scan needs no delay to avoid a busy loop, because it visits each key only once. Its batches go to the
+        // local coordinator, so they may exceed the maximum size of a network message.
         if (scan.Kind == RefreshScan.NewlyDue)
             (scan.MayContinue, scan.BatchFactor) = (true, response.BatchFactor);
         if (scan is { Awaited.IsEmpty: true, HasMore: true, MayContinue: true })
@@ -189,7 +190,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         if ((scan.Kind == RefreshScan.NewlyDue && !_ownsShards) || (scan.Kind == RefreshScan.Sealed && !_hasSealedShards))
             yield break;
         var untilMs = _wallMs - GraceMs;
-        // The repetition stays behind the first report of each key, so that the two scans do not compete for a backlog.
+        // The StillDue scan stays behind the NewlyDue scan, so that the two do not report the same backlog.
         if (scan.Kind == RefreshScan.StillDue)
             untilMs = (_scans[0] is { HasMore: true, Position: { } first } ? first.At : untilMs) - (2 * RestMs);
         while (store.GetDueKeys(untilMs, limits.KeysPerRefresh + 1, scan.Position) is { Count: > 0 } page)
@@ -232,7 +233,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     {
         public RefreshScan Kind => kind;
 
-        // The last row that the scan has examined. A tombstone has no time.
+        // The due time and the key of the last row that the scan has examined. The time is 0 for a tombstone.
         public (long At, Key Key)? Position { get; set; }
 
         public bool HasMore { get; set; }

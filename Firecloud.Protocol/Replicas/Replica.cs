@@ -107,7 +107,7 @@ internal sealed class Replica
     /// <summary>Gets the epoch of the installed configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
-    /// <summary>Gets a value indicating whether bulk work or a pause is in progress, which needs frequent ticks.</summary>
+    /// <summary>Gets a value indicating whether the replica needs frequent ticks, for bulk work or a snapshot pause.</summary>
     public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || FindBulkTask(out _) is not null;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
@@ -117,7 +117,7 @@ internal sealed class Replica
     /// <summary>Gets the pacer of all bulk work on this replica's store.</summary>
     public Pacer Pacer { get; }
 
-    /// <summary>Gets the snapshots of the running backups, which outlast epochs.</summary>
+    /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
     public SnapshotServer Snapshots { get; }
 
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
@@ -157,7 +157,7 @@ internal sealed class Replica
         Pacer.OnClientRequest();
         if (DiskSpace.IsFull)
             request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull));
-        // The responses that a pause holds back keep their order.
+        // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
         ExecuteAndRespond(afterSync, _afterSync);
@@ -240,7 +240,9 @@ internal sealed class Replica
     public void OnRangePageRequest(RangePageRequest request) =>
         (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
 
-    /// <summary>Handles the request of a backup. The response bypasses <see cref="Flush"/>, which a pause stops.</summary>
+    /// <summary>
+    /// Handles a backup's request. The response bypasses <see cref="Flush"/>, which returns nothing during a pause.
+    /// </summary>
     public void OnSnapshotRequest(SnapshotRequest request, long nowMs, long wallMs, Action<SnapshotResponse> respond)
     {
         var state = new SnapshotResponse(CanVote && !_configuration.Placement.IsSuspended)
@@ -389,7 +391,8 @@ internal sealed class Replica
     private void InstallConfiguration(ConfigurationRecord record)
     {
         Invariant.That(record.Configuration.Epoch >= Epoch);
-        Snapshots.AbortPauses(); // The host must learn of the configuration before it passes another message.
+        // A pause would hold back the new configuration, which the hosting actor needs before it delivers another message.
+        Snapshots.AbortPauses();
         if (record.Configuration.Epoch != _configuration.Epoch)
         {
             var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();

@@ -27,7 +27,9 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
 
     /// <summary>Executes a request, or queues it if it is a read.</summary>
     /// <param name="request">The request.</param>
-    /// <param name="state">The response to a Probe, which is not done unless the replica can vote.</param>
+    /// <param name="state">
+    /// The response to a Probe or a Pause. Its IsDone is false if the replica may not take a snapshot.
+    /// </param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="respond">Sends the response.</param>
     public void Handle(SnapshotRequest request, SnapshotResponse state, long nowMs, Action<SnapshotResponse> respond)
@@ -50,7 +52,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
                 respond(new(IsDone: true));
                 break;
             case SnapshotStep.Read when exists:
-                _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has given up an earlier read.
+                _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has abandoned any earlier read.
                 _reads.Add((request, respond));
                 break;
             case SnapshotStep.Release when exists:

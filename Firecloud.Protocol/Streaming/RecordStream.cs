@@ -38,7 +38,7 @@ internal sealed class RecordStream(
 
     private const int MaxRetryFactor = 8;
 
-    // One in this many rounds asks all members, to find a faster quorum.
+    // One in this many rounds sends its request to all members, to find a faster quorum.
     private const int RoundsPerProbe = 16;
 
     // A page is slow if it takes longer than this fraction of the retry time.
@@ -65,7 +65,9 @@ internal sealed class RecordStream(
     /// <summary>Gets the shards whose records are omitted.</summary>
     public ShardSet SkippedShards { get; init; }
 
-    /// <summary>Gets the test for the members whose pages complete a round. The default requires a quorum.</summary>
+    /// <summary>
+    /// Gets the predicate that decides whether the responding members complete a round. The default requires a quorum.
+    /// </summary>
     public Func<MemberSet, bool> IsSufficient { get; init; } = members => rules.Quorums.IsQuorum(configuration.Votes, members);
 
     /// <summary>Gets the requests that the caller must send to the members' replicas. The caller clears the list.</summary>
@@ -176,7 +178,8 @@ internal sealed class RecordStream(
 
     private bool IsSlow(RangeRound round) => _nowMs - round.StartedMs > SlowPageFraction * limits.RetryMs;
 
-    // A local page is awaited even by a round that has agreed, because it shows whether the local member can lead.
+    // Even after a quorum has returned identical pages, the round waits for the local page if it was requested. That page shows
+    // whether later lead pages can be read locally.
     private MemberSet GetAwaitedMembers(Round round) =>
         HasAgreed(round) ? GetAskedMembers(round) & MemberSet.Empty.With(self) : _members;
 
@@ -195,8 +198,8 @@ internal sealed class RecordStream(
         ChooseDirection((lead.Totals, lead.StoredRecords));
     }
 
-    // Clients can append keys faster than a paced stream reads them, so a stream that followed them would never end. Reading from
-    // the other end passes them. That is slower, and therefore done only while the store changes.
+    // Clients can append keys faster than a throttled stream reads them, so a forward scan might never end. A reverse scan
+    // excludes the keys that are appended later. It is slower, and is therefore used only while the store changes.
     private void ChooseDirection((KeyTotals, long) totals)
     {
         var last = _lastTurn ??= (_nowMs, totals);
@@ -270,7 +273,7 @@ internal sealed class RecordStream(
     // Unread contains the keys that no earlier round covers.
     private sealed record Round(long Number, KeyInterval Unread, RangePage? Lead, RangeRound Pages)
     {
-        // The members that are asked first. If it is empty, all members are.
+        // The members that receive the request first. An empty set means all members.
         public MemberSet Quorum { get; init; }
 
         public MemberSet Agreeing => Pages.GetSendersOf(Lead?.Entries);

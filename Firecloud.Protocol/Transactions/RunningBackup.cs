@@ -8,7 +8,8 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Attempt">The number of the attempt that added the entry.</param>
 internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attempt = 0)
 {
-    // Lower states belong to a backup from before version 1.0, which relies on transactions to keep a journal.
+    // The state byte of every entry that this version writes. Lower values identify a backup by a client from before version 1.0,
+    // which is consistent only if transactions keep their commit records for it. Transactions no longer do so.
     private const byte State = 4;
 
     private const int StateOffset = 16;
@@ -16,7 +17,7 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
     private const int AttemptOffset = ExpiryOffset + sizeof(long);
     private const int EntryBytes = AttemptOffset + sizeof(int);
 
-    /// <summary>Returns true if a list has the entry of a backup that relies on a journal, and so must not complete.</summary>
+    /// <summary>Returns true if a list contains a backup by a client from before version 1.0, which must not complete.</summary>
     public static bool HasUnsupported(byte[]? list) => Split(list).Any(entry => entry[StateOffset] != State);
 
     /// <summary>Decodes the supported entries of a list. The result is empty if the value is null or invalid.</summary>

@@ -264,7 +264,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             var (slot, list) = (writers[i].Slot!.Key, check.Results[all.Length + i]);
             if (!HasSucceeded(list, slot, writers[i]) || !RunningBackup.HasUnsupported(list.Value))
                 continue;
-            // That backup could save a part of this transaction. Without its entry, it fails instead.
+            // A backup by a client from before version 1.0 could save only a part of this transaction. Deleting the list of
+            // running backups makes that backup fail instead.
             var removal = Operation.CompareAndSet(list.Version, null);
             var cancel = new Phase([(context.GetBackupList(slot), removal)], RemainingUntilCommitMs) { IsUrgent = true };
             yield return cancel;

@@ -13,7 +13,7 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="timeoutMs">The time in which the pages of an evaluation must arrive, in milliseconds.</param>
 internal sealed class Workspace(TransactionContext context, Pipeline payer, int timeoutMs)
 {
-    // Values that no command needs are discarded from this size up. Smaller ones are kept, because a backup may need them.
+    // A value of at least this size is discarded if no command needs it.
     private const int MinDiscardedBytes = 256;
 
     // Higher than the transaction's key limit, because a discarded speculative evaluation can acquire keys that go unused.
@@ -49,7 +49,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Gets the total size of the values on which operations have been evaluated, in bytes.</summary>
     public long ProcessedBytes { get; private set; }
 
-    /// <summary>Gets the number of the current evaluation of a command.</summary>
+    /// <summary>Gets a sequence number that increases each time that the evaluation of a command starts.</summary>
     public int CommandNumber { get; private set; }
 
     /// <summary>
@@ -106,7 +106,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
 
     /// <summary>
-    /// Adds an undeclared key, whose state is assumed to match an unlocked read, or to be absent if that failed.
+    /// Adds an undeclared key. Its state is assumed to match an unlocked read. If that read failed, the key is assumed absent.
     /// </summary>
     public void Guess(Key key, in OperationResult hint)
     {

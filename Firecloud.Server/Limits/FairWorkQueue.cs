@@ -5,8 +5,8 @@ using Firecloud.Protocol.Fairness;
 namespace Firecloud.Server.Limits;
 
 /// <summary>
-/// Runs the expensive computation of all clients on a dedicated thread, in turns that are shared fairly among principals. The
-/// thread pauses for as long as it has worked, so that the computation takes at most half of a core. The class is thread-safe.
+/// Runs the expensive work of all clients on a dedicated thread. Each work item is a turn, and principals share the turns fairly.
+/// The thread pauses for as long as it has worked, so that it uses at most half of a core. The class is thread-safe.
 /// </summary>
 /// <remarks>A turn cannot be preempted, so a second thread serves the other principals during a long turn.</remarks>
 internal sealed class FairWorkQueue : IDisposable
@@ -45,7 +45,9 @@ internal sealed class FairWorkQueue : IDisposable
     public Turn TakeTurn(Flow flow, TimeSpan cost, TimeSpan spentElsewhere = default, Func<bool>? isObsolete = null) =>
         new(this, flow, cost, spentElsewhere, isObsolete);
 
-    /// <summary>Lets the turns of other principals run beside the caller's turn. Outside a turn, it has no effect.</summary>
+    /// <summary>
+    /// Lets the work of other principals run concurrently with the caller's turn. Has no effect outside a turn.
+    /// </summary>
     public void MarkTurnAsLong()
     {
         if (!IsCurrentThread)
@@ -59,7 +61,7 @@ internal sealed class FairWorkQueue : IDisposable
         }
     }
 
-    /// <summary>Drops all present and future turns, and ends the threads.</summary>
+    /// <summary>Cancels all queued work, rejects new work, and stops the worker threads.</summary>
     public void Dispose()
     {
         lock (_turns)

@@ -59,7 +59,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public async Task Backup_contains_no_write_without_the_writes_that_completed_before_it()
+    public async Task Backup_omits_writes_that_start_after_its_snapshot()
     {
         await SetBalancesAsync(1, 1, 0, 1, 1, 0);
         var summary = await BackUpAsync(() => SetBalancesAsync(7, 0, 7, 7, 0, 7));
@@ -67,7 +67,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public async Task Backup_starts_over_when_a_restart_has_lost_its_snapshot()
+    public async Task Backup_is_retried_when_a_node_restart_discards_its_snapshot()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
@@ -180,7 +180,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public void Transaction_removes_a_backup_that_relies_on_a_journal_before_it_commits()
+    public void Transaction_unregisters_the_backup_of_a_legacy_client_before_committing()
     {
         var context = new TransactionContext(() => 0, () => 1, () => new SizeLimits(100, 100), () => Make.Map(4));
         var transaction = new Transaction(context, [new TransactionKey(new Key("k"), mayWrite: true)], 1000, 1);
@@ -196,7 +196,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public async Task Node_refuses_to_register_a_backup_that_relies_on_a_journal() =>
+    public async Task Node_refuses_to_register_the_backup_of_a_legacy_client() =>
         Assert.Contains("too old", (await Client.RunAsync(ListKey, Operation.Put(CreateList(true)), Timeout, default)).Message);
 
     [Theory]
@@ -218,7 +218,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         Assert.Equal(isAllowed, caller.GetDenial(request) is null);
     }
 
-    // The state follows the ID. Only a client from before version 1.0 uses the state 2.
+    // The state byte follows the 16-byte ID. Only a client from before version 1.0 writes the state 2.
     private static byte[] CreateList(bool isRecording) => [.. new byte[16], (byte)(isRecording ? 2 : 4), .. new byte[12]];
 
     private static OperationResult Done(byte[]? value) => new(ResultKind.Done) { Outcome = Outcome.Applied, Value = value };

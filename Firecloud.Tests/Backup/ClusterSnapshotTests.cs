@@ -22,7 +22,7 @@ public sealed class ClusterSnapshotTests
         AssertSaved(committedAttempt: 8, expected: 1);
 
     [Fact]
-    public void Snapshot_fails_if_a_pause_has_ended_by_itself()
+    public void Snapshot_fails_if_a_replica_pause_times_out()
     {
         using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
         Assert.Null(Save(store, SnapshotServer.MaxPauseMs));

@@ -133,7 +133,7 @@ public sealed class CellLossTests
     }
 
     [Fact]
-    public void Record_of_an_abandoned_member_does_not_end_the_suspension_of_a_forced_recovery()
+    public void Cell_suspended_by_a_forced_recovery_rejects_a_newer_configuration_from_an_excluded_member()
     {
         var (map, store) = (SampleMaps.CreateMap(), new MemoryRecordStore(SampleMaps.Shards, Votes.MaxMembers));
         var forced = ConfigurationSuccessors.AfterForcedRecovery(map.ToRecord(1).Configuration, store, 0, Rules.Protocol);

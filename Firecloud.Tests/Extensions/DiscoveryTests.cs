@@ -84,7 +84,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Bootstrap_expires_the_restored_registrations_of_crashed_members_if_it_may_replace_a_cluster()
+    public async Task Bootstrap_expires_restored_registrations_of_crashed_members_if_cluster_replacement_is_enabled()
     {
         foreach (var port in _ports)
             await Register($"{port}", port, ShortLease).RenewAsync([$"{port}"], expireOthers: false);

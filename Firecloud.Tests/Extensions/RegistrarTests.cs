@@ -101,7 +101,7 @@ public sealed class RegistrarTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Leaving_member_marks_a_member_that_has_not_renewed_since_it_joined()
+    public async Task Leaving_member_sets_IsMember_for_a_node_that_has_not_renewed_since_joining()
     {
         await RenewAsync(Create("joined"), 1);
         await Create("leaving").DeregisterAsync("joined");

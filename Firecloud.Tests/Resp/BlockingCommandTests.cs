@@ -103,7 +103,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     [Theory]
     [InlineData(0)]
     [InlineData(2 << 20)]
-    public async Task Closed_connection_starts_no_pop_even_if_input_precedes_the_close(int bytes)
+    public async Task Blocked_pop_is_canceled_when_the_client_disconnects_even_with_unread_input(int bytes)
     {
         var client = await BlockAsync("BLPOP @ 0; SET @2 v");
         await client.SendAsync(new byte[bytes]);
@@ -172,7 +172,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Blocked_connection_outlasts_the_idle_timeout_but_not_its_credential()
+    public async Task Blocked_connection_ignores_the_idle_timeout_but_closes_when_its_credential_becomes_invalid()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"idle-timeout = 1 s\nusers = [\"app {Hash} write\"]",

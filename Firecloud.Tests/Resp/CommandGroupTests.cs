@@ -237,7 +237,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     [InlineData("WATCH", "^-EXECABORT")]
     [InlineData("DISCARD now", "^-EXECABORT")]
     [InlineData("EXEC now", "^-ERR EXEC without MULTI")]
-    public async Task Transaction_writes_nothing_after_a_rejected_command_that_is_never_queued(string command, string expected)
+    public async Task Transaction_writes_nothing_after_a_malformed_WATCH_DISCARD_or_EXEC(string command, string expected)
     {
         await using var client = await fixture.ConnectAsync();
         Assert.Matches(expected, (await client.PipelineAsync(["MULTI"], ["INCR", _key], command.Split(' '), ["EXEC"]))[^1]);

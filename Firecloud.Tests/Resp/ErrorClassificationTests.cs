@@ -4,7 +4,7 @@ using static Firecloud.Tests.Resp.ScriptServerFixture;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>Tests which errors count as those of Redis. In a command, "@" stands for a new key.</summary>
+/// <summary>Tests which errors are classified as standard Redis errors. In a command, "@" stands for a new key.</summary>
 [Collection(nameof(ScriptServers))]
 public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
 {
@@ -28,7 +28,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("ZADD @ 1e999 m")]
     [InlineData("ZCOUNT @ x 1")]
     [InlineData("ZUNION 0 @")]
-    public async Task Error_of_Redis_is_recognized_and_lets_a_script_continue(string commands)
+    public async Task Standard_Redis_error_is_recognized_and_can_be_caught_by_a_script(string commands)
     {
         var (error, inScript) = await RunAsync(commands);
         Assert.True(RespErrors.IsRaisedByRedis(error), error);
@@ -52,7 +52,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("MEMORY STATS")]
     [InlineData("XADD @ x")]
     [InlineData("NOSUCH")]
-    public async Task Error_of_only_Firecloud_is_recognized_and_stops_a_script(string commands)
+    public async Task Firecloud_specific_error_is_recognized_and_aborts_a_script(string commands)
     {
         var (error, inScript) = await RunAsync(commands);
         Assert.False(RespErrors.IsRaisedByRedis(error), error);

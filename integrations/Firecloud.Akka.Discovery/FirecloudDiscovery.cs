@@ -42,7 +42,7 @@ public static class FirecloudDiscovery
     /// the name of the actor system.
     /// </param>
     /// <param name="leaseDuration">
-    /// How long the registration of a crashed node remains at least, from 100 ms to 1 hour. The default is 15 seconds.
+    /// The minimum time for which a crashed node stays registered, from 100 ms to 1 hour. The default is 15 seconds.
     /// </param>
     /// <param name="isDefaultPlugin">
     /// If false, the node registers, but the cluster bootstrap keeps its discovery method. This is the first step in replacing

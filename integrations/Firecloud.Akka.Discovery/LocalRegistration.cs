@@ -12,7 +12,7 @@ namespace Firecloud.Hosting;
 /// <summary>An Akka extension that validates the settings and starts the <see cref="RegistrationActor"/>.</summary>
 internal sealed class LocalRegistration : IExtension
 {
-    // An outage must not delay the shutdown for long. A registration that remains counts as that of a crashed node.
+    // An outage must not delay the shutdown for long. If the deregistration times out, other nodes treat this node as crashed.
     private static readonly TimeSpan DeregisterTimeout = TimeSpan.FromSeconds(3);
 
     private LocalRegistration(ExtendedActorSystem system)

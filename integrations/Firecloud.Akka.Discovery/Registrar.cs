@@ -7,7 +7,8 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 {
     public const int RenewalsPerLease = 10;
 
-    // The third version that a reader sees is the first whose renewal certainly started after the reader's first read.
+    // The number of versions of a registration that a reader must see to know that a renewal started after its first read. The
+    // write of the second version may already have been in flight during that read.
     private const int FreshVersion = 3;
 
     private Dictionary<string, Observation> _observations = [];
@@ -20,7 +21,9 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
     /// <summary>Gets a value indicating whether a starting node treats members whose leases have ended as crashed.</summary>
     public bool ReplacesCluster { get; init; }
 
-    /// <summary>Gets a member whose lease has ended, but which may be only paused or partitioned, or null.</summary>
+    /// <summary>
+    /// Gets a node whose lease has expired but which may only be paused or partitioned, or null if there is none.
+    /// </summary>
     public string? Unresponsive { get; private set; }
 
     /// <summary>Gets the minimum time from the end of one call of <see cref="RenewAsync"/> to the start of the next.</summary>
@@ -58,7 +61,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
                     }
                     : new Observation(version, TimeSpan.Zero, last.Versions + 1, isForeign ? last.ForeignRenewals + 1 : 0);
         }
-        // A node can be paused after it has joined and before it has set its mark.
+        // A node can be paused after it has joined the cluster, but before it has set IsMember in its registration.
         var hasMember = all.Exists(r => r.Value.IsMember);
         var mayLackMark = all.Exists(r =>
             !r.Value.IsMember && !HasOwnEndpoint(r.Value) && current[r.Value.Node].Versions < FreshVersion
@@ -89,7 +92,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
     /// <param name="members">The members that remain in the local node's cluster.</param>
     public async Task DeregisterAsync(params IReadOnlyCollection<string> members)
     {
-        // A node that has just joined has no mark yet, so the cluster could be left without any.
+        // Set IsMember for nodes that have just joined. Otherwise, the running cluster could be left with no registered member.
         while (
             (await Registration.ReadAllAsync(client, service).ConfigureAwait(false)).Find(LacksMark) is ({ } other, var version)
         )

@@ -209,8 +209,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         return areStored;
     }
 
-    // Another snapshot store cannot show that the actor has its latest snapshot. Other readers recover no state, and Akka's
-    // contract requires their replays to skip deleted events.
+    // With a snapshot store other than Firecloud's, the journal cannot verify that a persistent actor has loaded its latest
+    // snapshot. Readers that are not persistent actors recover no state, and Akka requires their replays to skip deleted events.
     private void RequireMaySkip(ActorRefWithCell? target, string persistenceId, long first, long last)
     {
         if (!_skipsDeletedEvents && typeof(Eventsourced).IsAssignableFrom(target?.Underlying.Props.Type))

@@ -56,7 +56,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     private bool IsLines => !RedisOptions.IsUrl(name) && !parsed.GetValue(Etcd);
 
-    // A comparison reads the whole target, which would be out of proportion for loading a few lines.
+    // JSON Lines are compared only if an option requires it, because a comparison reads the whole target even for a few lines.
     private bool Compares => !IsLines || new[] { DryRun, Verify, Skip, Delete }.Any(option => parsed.GetValue(option));
 
     /// <summary>Adds options to a command, and rejects those that do not apply to its argument.</summary>
@@ -67,7 +67,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         command.Validators.Add(result =>
         {
             var text = result.GetResult(location)?.Tokens is [var token] ? token.Value : "";
-            // An export would report success after it has written a file with that name.
+            // Without this check, an export to HOST:PORT would create a file with that name and report success.
             if (ServerAddress().IsMatch(text))
                 result.AddError("The argument looks like an address. Specify redis://HOST:PORT, or start a file name with ./");
             var isRedis = RedisOptions.IsUrl(text);

@@ -96,7 +96,7 @@ internal sealed class Configuration
     /// <summary>Gets the placement as it is encoded. Null stands for the default, which follows from the members.</summary>
     public Placement? StoredPlacement { get; private init; }
 
-    /// <summary>Returns the cluster ID that all cells share, given the cluster ID of these members.</summary>
+    /// <summary>Returns the cluster ID that all cells share, or the given ID of this cell if the cluster map has none.</summary>
     public ulong GetClusterId(ulong ownId) => StoredPlacement?.Map.ClusterId is > 0 and var id ? id : ownId;
 
     /// <summary>Returns what these members do with a shard.</summary>

@@ -26,7 +26,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private const int MaxShortSequence = 3;
     private const int MinBusyConnections = 24;
 
-    // A group writes two records for each key, so it loses its advantage for writes with fewer connections.
+    // A group writes two records for each key, so writes switch to direct sending at fewer busy connections than reads do.
     private const int WriteCostFactor = 3;
 
     private readonly List<CommandCall> _calls = [];
@@ -219,7 +219,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         // A command reads each value once, however often it uses the key.
         if (use.NeedsValue && Server.GetExpectedBytes(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
             _expectedBytes += bytes;
-        // Further uses of a key cause no store operation that would make the connection wait for its share.
+        // Repeated uses of a key send no further store operation, so the store does not throttle the connection for them.
         if (CollectionsMarshal.GetValueRefOrAddDefault(_useCounts, use.Key, out _)++ == 0)
             client.Account.CreditOperation(use.Key.Length + valueBytes);
     }

@@ -10,7 +10,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>The commands that a connection has submitted to the executor. The pipeline charges their memory to it.</summary>
+/// <summary>The commands that a connection has submitted to the executor. Their memory is charged to the connection.</summary>
 internal sealed class RespPipeline : Pipeline
 {
     // The size of a long read is not known in advance. This reservation limits the number of such reads that a user runs.
@@ -147,7 +147,10 @@ internal sealed class RespPipeline : Pipeline
     /// <inheritdoc/>
     public override void Complete() => _completion.TrySetResult();
 
-    /// <summary>Ends the wait of the connection, with a cancellation if the exception is null. It is thread-safe.</summary>
+    /// <summary>
+    /// Cancels the pipeline and makes <see cref="RunAsync"/> throw the given exception, or a cancellation exception if it is
+    /// null. This method is thread-safe.
+    /// </summary>
     public void Fail(Exception? exception)
     {
         Cancel();
@@ -162,7 +165,7 @@ internal sealed class RespPipeline : Pipeline
             (command.IsDeferred, WantedBytes) = (true, bytes);
     }
 
-    // A pipeline can span many transactions, and must neither keep nor pay for the values of those that have ended.
+    // A pipeline can span many transactions, so the values of a finished transaction are released and no longer charged.
     private void ChangeWorkspace(Workspace? workspace)
     {
         foreach (var command in _evaluated)
@@ -174,7 +177,7 @@ internal sealed class RespPipeline : Pipeline
         (_workspace, _writtenBytes) = (workspace, 0);
     }
 
-    // Tracking recognizes the client's own writes by their versions.
+    // Client-side caching (CLIENT TRACKING) recognizes the client's own writes by their versions.
     private void RecordOwnChanges(StoreCommand command)
     {
         if (

@@ -13,7 +13,7 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <summary>Gets the messages that the latest evaluation has published. They are sent after the commit.</summary>
     public abstract IEnumerable<PendingMessage> Messages { get; }
 
-    /// <summary>Gets the kind of operation as which the request metrics count the command.</summary>
+    /// <summary>Gets the operation kind under which the request metrics count the command.</summary>
     public virtual OperationKind Kind => Keys.Exists(use => use.MayWrite) ? OperationKind.Update : OperationKind.Get;
 
     /// <summary>Gets or sets the memory that is charged for the latest evaluation.</summary>

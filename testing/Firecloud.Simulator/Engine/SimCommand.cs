@@ -41,13 +41,17 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
     /// <summary>Gets a value indicating whether a complete evaluation publishes a message.</summary>
     public bool HasMessage { get; init; }
 
-    /// <summary>Gets a value indicating whether a script reads hints even before the workspace wants them.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a script reads undeclared keys even without <see cref="Workspace.WantsHints"/>.
+    /// </summary>
     public bool PrefersHints { get; init; }
 
     /// <summary>Gets a value indicating whether the evaluation takes a long time.</summary>
     public bool IsSlow { get; init; }
 
-    /// <summary>Gets or sets a value indicating whether the command is deferred unless its last result has no value.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the command is deferred if it reads a value, as if memory were low.
+    /// </summary>
     public bool NeedsReservation { get; set; }
 
     /// <summary>Gets or sets the number of times that the command's message has been delivered.</summary>
@@ -85,7 +89,10 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         _results.Add((step.Key!.Value, IsWatch ? Operation.Get : step.Operation, result, step.ToHistory?.Invoke(result)));
     }
 
-    /// <summary>Records that the direct operation had no effect, and must run again in a group.</summary>
+    /// <summary>
+    /// Discards the result of <see cref="SetDirectResult"/>, because the operation had no effect and must be retried in a command
+    /// group.
+    /// </summary>
     public void DiscardDirectResult() => _results.Clear();
 
     /// <summary>Records that the client has received a result.</summary>
@@ -171,7 +178,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
                 Result = step.Result,
             });
 
-    /// <summary>Returns all operations of the latest evaluation. Those of each key are in order.</summary>
+    /// <summary>Returns all operations of the latest evaluation. The operations on each key are in execution order.</summary>
     public List<Checked.Operation> GetHistory() =>
         [.. GetOperations().Select(SimHistory.ToHistory), .. _results.Select(step => step.Converted).OfType<Checked.Operation>()];
 

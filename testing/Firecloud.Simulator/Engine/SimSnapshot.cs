@@ -7,8 +7,8 @@ using Checked = Firecloud.TestSupport.Checker;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Hosts the snapshot of a backup beside a random node. A restore continues the history from the end of the
-/// pause, so the snapshot must be a valid read-only transaction in the history up to that moment.
+/// Takes the snapshot of a backup from a client that shares the network links of a random node. A restore continues the history
+/// from the end of the pause, so the snapshot must be a valid read-only transaction in the history up to that moment.
 /// </summary>
 internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
 {
@@ -65,7 +65,7 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
             return;
         var (round, isOver) = (rounds.Current, false);
         var responses = new SnapshotResponse?[round.Members.Length];
-        // A host that stalls notices its timeout late, and so receives responses after other pauses have ended.
+        // Simulate a stalled client, which notices its timeout late and accepts responses after other replicas have resumed.
         Schedule(
             round.Request.Step == SnapshotStep.Pause ? simulation.Random.Pick(1, 6) * timeoutMs : Math.Min(round.TimeoutMs, 120),
             End
@@ -94,7 +94,7 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         }
     }
 
-    // Long delays in the other steps would only move the snapshot past the end of the workload.
+    // Mostly Pause messages are delayed, because delaying other steps would only move the snapshot past the end of the workload.
     private void Transmit(SnapshotRound round, SimNode node, Action deliver)
     {
         var isSlow = simulation.Random.OneIn(round.Request.Step == SnapshotStep.Pause ? 3 : 30);

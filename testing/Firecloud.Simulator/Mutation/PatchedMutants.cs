@@ -509,7 +509,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             new Patch("[|Discard(expiring);|]", "_pauses.Remove(expiring);")
         ) with
         {
-            UnitTest = "Snapshot_fails_if_a_pause_has_ended_by_itself",
+            UnitTest = "Snapshot_fails_if_a_replica_pause_times_out",
         },
         Create(
             "ConstantAttemptTimeout",

@@ -57,6 +57,6 @@ internal static class BackupSwarms
         {
             SnapshotRate = 4.0 / options.Operations,
             FaultFreeLatencyLimitMs = 0,
-            AnnounceIntervalMs = 50, // An idle node has no tick before its next announcement, and so no pause would time out.
+            AnnounceIntervalMs = 50, // Pauses time out on ticks, and an idle node ticks only for its next announcement.
         };
 }
