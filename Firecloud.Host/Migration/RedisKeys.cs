@@ -124,7 +124,7 @@ internal sealed class RedisKeys : ITransferTarget
     private async Task CompleteAsync(ProgressStep step)
     {
         await Task.WhenAll(_pending);
-        await _session.CheckServerAsync();
+        await _session.CheckWritesAsync();
         step.Complete();
     }
 }

@@ -14,6 +14,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     private ConnectionMultiplexer? _connection;
     private string? _runId;
+    private string? _evictedKeys;
 
     /// <summary>Gets the initial number of keys in each database that is not empty.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
@@ -72,9 +73,17 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             );
         if (info.GetValueOrDefault("role") != "master")
             throw CreateError("The server is a replica or a sentinel, so it may lack writes. Specify the primary.");
+        _evictedKeys ??= info.GetValueOrDefault("evicted_keys");
         // The library reconnects automatically, but a SCAN cursor from before a server restart could skip keys.
         var runId = info.GetValueOrDefault("run_id");
         return (_runId ??= runId) == runId ? info : throw CreateError("The server has restarted. Run the command again.");
+    }
+
+    /// <summary>Verifies that the server has neither restarted nor evicted a key during this session.</summary>
+    public async Task CheckWritesAsync()
+    {
+        if ((await CheckServerAsync()).GetValueOrDefault("evicted_keys") != _evictedKeys)
+            throw CreateError("The server has evicted keys, so the copy may be incomplete. Raise maxmemory, and run the command again.");
     }
 
     /// <summary>Sends a command. Commands run in the order of the calls.</summary>

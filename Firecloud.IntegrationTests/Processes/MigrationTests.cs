@@ -98,6 +98,11 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         await redis.ExecuteAsync("DEL", "hash", "set", "zset", "geo", "bitmap", "k:1", "k:2", "k:3", "k:30", "k:9");
         await RunAsync(0, ["export", .. source, "--overwrite", "--delete-extra"]);
         Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
+
+        await redis.PipelineAsync(["FLUSHALL"], ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "16mb"]);
+        for (var i = 0; i < 24; i++)
+            await node.Client.PutAsync($"large:{i}", new string('v', 1_000_000));
+        Assert.Contains("evicted", $"{(await RunAsync(4, ["export", .. source]))[^1]["message"]}", StringComparison.Ordinal);
     }
 
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
