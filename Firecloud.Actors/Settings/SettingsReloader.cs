@@ -217,7 +217,7 @@ internal sealed class SettingsReloader : IDisposable
             );
         if (GetFixedSettings(next).Except(GetFixedSettings(_initial)).FirstOrDefault().Name is { } name)
             throw new ConfigurationException(
-                $"The effect of {name} cannot change in a running node. Undo the change or restart the node."
+                $"This change of {name} cannot be applied to a running node. Undo the change or restart the node."
             );
         // A spare starts its data node with the reloaded configuration.
         if (

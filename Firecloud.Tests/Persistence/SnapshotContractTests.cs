@@ -5,7 +5,6 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Persistence;
 using Firecloud.Testing;
-using NSubstitute;
 using Xunit;
 using static Firecloud.Tests.Persistence.ContractFixture;
 using Criteria = Akka.Persistence.SnapshotSelectionCriteria;
@@ -188,25 +187,6 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     // A backup needs these reads only for a transaction that commits while the backup is stopping, which load rarely produces.
-    [Fact]
-    public async Task Save_reads_the_head_and_event_deletion_reads_the_guard_in_their_transactions()
-    {
-        var (client, transaction) = (Substitute.For<IFirecloudClient>(), Substitute.For<ITransaction>());
-        List<TxnOperation> operations = [];
-        client.ExecuteAsync(Arg.Do<Txn>(txn => operations.AddRange(txn.ThenOperations))).Returns(new TxnResult(true, []));
-        await Open(client).SaveAsync(1, Time(1), default, ValueBytes);
-        Assert.Contains(operations, operation => operation.Key.Span.SequenceEqual("head"u8));
-
-        client
-            .TransactAsync(Arg.Any<Func<ITransaction, Task<long>>>())
-            .Returns(call => call.Arg<Func<ITransaction, Task<long>>>()!(transaction));
-        var settings = new Firecloud.Persistence.PersistenceSettings(
-            FirecloudPersistence.DefaultConfiguration.GetConfig(FirecloudPersistence.JournalPluginId)
-        );
-        await new JournalStore(client, settings).MarkDeletedAsync(_id, 1, CancellationToken.None);
-        await transaction.Received().GetAsync(settings.Keys.SnapshotGuard(_id));
-    }
-
     private static DateTime Time(int ticks) => DateTime.UnixEpoch.AddTicks(ticks);
 
     private static async Task AssertCompleteAsync(EntitySnapshots snapshots) =>

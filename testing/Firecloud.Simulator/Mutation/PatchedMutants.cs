@@ -392,7 +392,7 @@ all = [];
         ),
         Create(
             "SnapshotIgnoresCommit",
-            "A backup saves the value below the lock of a committed transaction.",
+            "A backup saves the old value of a key that a committed transaction has locked.",
             BackupSwarms.Groups,
             new Patch("[|FindCommit(decider) is { Leader: null }|]", "false")
         ),
