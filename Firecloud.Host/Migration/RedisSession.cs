@@ -83,7 +83,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     public async Task CheckWritesAsync()
     {
         if ((await CheckServerAsync()).GetValueOrDefault("evicted_keys") != _evictedKeys)
-            throw CreateError("The server has evicted keys, so the copy may be incomplete. Raise maxmemory, and run the command again.");
+            throw CreateError(
+                "The server has evicted keys, so the copy may be incomplete. Raise maxmemory, and run the command again."
+            );
     }
 
     /// <summary>Sends a command. Commands run in the order of the calls.</summary>

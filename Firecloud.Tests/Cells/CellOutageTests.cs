@@ -27,6 +27,8 @@ public sealed class CellOutageTests
         await cluster.StartRespServerAsync(node);
         await using var redis = await cluster.ConnectAsync(node);
         Assert.DoesNotContain(await RunPipelineAsync(redis), reply => reply[0] == '-');
+        // An idle client refreshes its map only every two seconds, so it might not know cell 1 yet.
+        await client.GetManyAsync(Keys);
 
         using var stop = new CancellationTokenSource();
         var writers = Task.WhenAll(healthy[..8].Chunk(2).Select(WriteUntilStoppedAsync));
