@@ -160,12 +160,12 @@ public sealed class FirecloudClient : IFirecloudClient
     }
 
     /// <inheritdoc cref="ConnectAsync(string, FirecloudClientOptions, CancellationToken)"/>
-    [OverloadResolutionPriority(-1)] // An argument of new() means the options.
+    [OverloadResolutionPriority(-1)] // A target-typed new() must select the overload that takes options.
     public static Task<FirecloudClient> ConnectAsync(string connectionString, CancellationToken cancellationToken) =>
         ConnectAsync(connectionString, null, cancellationToken);
 
     /// <inheritdoc cref="ConnectAsync(IReadOnlyList{string}, FirecloudClientOptions, CancellationToken)"/>
-    [OverloadResolutionPriority(-1)] // An argument of new() means the options.
+    [OverloadResolutionPriority(-1)] // A target-typed new() must select the overload that takes options.
     public static Task<FirecloudClient> ConnectAsync(IReadOnlyList<string> nodes, CancellationToken cancellationToken) =>
         ConnectAsync(nodes, null, cancellationToken);
 

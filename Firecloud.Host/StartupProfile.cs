@@ -69,7 +69,7 @@ internal sealed class StartupProfile : IDisposable
     {
         try
         {
-            // A missing file is common, and the first exception of a process takes several milliseconds.
+            // Check first, because a missing file is common and the first exception of a process takes several milliseconds.
             if (!File.Exists(from))
                 return false;
             File.Move(from, to, overwrite: true);

@@ -6,8 +6,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// Maintains the entries of one backup in the shards' lists of running backups, and removes them on disposal. The cluster keeps
-/// all pages of the shards for as long as the entries exist.
+/// Registers a backup in each shard's list of running backups, and removes these entries on disposal. While they exist, garbage
+/// collection deletes no page of a large collection in those shards.
 /// </summary>
 /// <param name="client">A client that has admin rights.</param>
 /// <param name="shards">The shards that the backup saves.</param>
@@ -24,7 +24,8 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
 
     private readonly CancellationTokenSource _stop = new();
 
-    // The attempt that added each entry. A delayed earlier attempt could restore an entry that has expired, and hide the gap.
+    // The number of the attempt that added each entry. Renewals check it, because a delayed earlier attempt could recreate an
+    // expired entry and thereby hide the expiration.
     private readonly int[] _attempts = new int[shards.Count];
     private Task _renewals = Task.CompletedTask;
 
@@ -86,7 +87,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         }
         catch (Exception e) when (e is FirecloudException or OperationCanceledException or ObjectDisposedException)
         {
-            // The entries expire by themselves.
+            // The failure is ignored, because the entries expire automatically.
         }
     }
 
@@ -137,7 +138,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException or ObjectDisposedException)
             {
-                // If the entry expires, the next step of the backup reports that.
+                // A failed renewal is ignored. If the entry expires as a result, the next step of the backup fails.
             }
         }
     }

@@ -54,8 +54,9 @@ internal sealed class BackupWriter : IDisposable
     }
 
     /// <summary>
-    /// Adds the chunks of a tree. If the tree is corrupt, only its key is saved, in <see cref="BackupSummary.CorruptKeys"/>. Any
-    /// writer can store a corrupt tree, which must not prevent the backup of the other keys.
+    /// Adds the chunks of a large collection. If it is corrupt, only its key is saved, in
+    /// <see cref="BackupSummary.CorruptKeys"/>. Any client with write access can store a corrupt collection, which must not
+    /// prevent the backup of the other keys.
     /// </summary>
     public async Task AddTreeAsync(byte[] key, IAsyncEnumerable<BackupRecord> chunks, Action<BackupRecord> onAdded)
     {

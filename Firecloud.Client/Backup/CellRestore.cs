@@ -10,7 +10,7 @@ namespace Firecloud.Client.Backup;
 /// <param name="cell">The number of the cell.</param>
 internal sealed class CellRestore(FirecloudClient client, int cell)
 {
-    // The timeout exceeds the interval at which the cells repeat their maps.
+    // The timeout exceeds the interval at which the cells resend their cluster maps to each other.
     private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(45);
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
@@ -45,12 +45,12 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         BackupSummary written;
         try
         {
-            // A cell that has left the empty status without the flag has received accept-loss from another operator.
+            // Start the restore. If the cell becomes active without AwaitsRestore, another operator has run accept-loss.
             await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
             ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
             if (!ready.AwaitsRestore)
                 throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
-            CheckFile(summary.Header, ready); // The maps of the other cells can show further shards.
+            CheckFile(summary.Header, ready); // Check again, because the cell may have learned of further shards.
             written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
@@ -76,8 +76,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         }
     }
 
-    // The target of a move keeps a root that it has received, although pages of that root may have been lost with the source.
-    // Such a page is known to be absent only after the source has resumed.
+    // Restores the collections that an interrupted shard move has left incomplete: the target cell has the root, but some pages
+    // were lost with the source cell. Missing pages can be detected only after the source cell has resumed.
     private async Task<BackupSummary> ReplaceIncompleteTreesAsync(
         BackupSummary summary,
         Placement own,
@@ -102,7 +102,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         }
         if (incomplete.Count == 0)
             return summary;
-        await registration.RenewAsync(stop).ConfigureAwait(false); // Otherwise, a page may merely have been collected.
+        await registration.RenewAsync(stop).ConfigureAwait(false); // Proves that no page was garbage-collected.
         using var reader = new BackupReader(summary.File);
         var step = new ProgressStep("repair", progress) { GetFraction = () => reader.Fraction };
         await new RecordLoader(client, step, stop).WriteAsync(ReadSaved().ToAsyncEnumerable()).ConfigureAwait(false);
@@ -198,7 +198,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         var (home, map) = view.Configuration.Placement;
         if (home != cell && map.FindCell(cell) is { } listed)
             view = await ClusterView.FetchAsync(client, map, listed, stop).ConfigureAwait(false);
-        // Members that have not bootstrapped their cell yet do not know that they have lost anything.
+        // Require a cluster ID, because members cannot detect a loss of state until they have bootstrapped their cell.
         return view is { ClusterId: not 0, Configuration.Placement: var own } && own.Cell == cell
             ? own
             : throw new FirecloudRefusedException("The cell has not started, or its map has not arrived.");

@@ -7,7 +7,7 @@ using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads the trees of a cluster as <see cref="Chunks"/>.</summary>
+/// <summary>Reads a cluster's large collections, which are stored as trees of pages, as <see cref="Chunks"/>.</summary>
 /// <remarks>The methods throw <see cref="FirecloudException"/> if a page is unavailable for too long.</remarks>
 /// <param name="client">A client that may read the keys.</param>
 /// <param name="stop">A token that cancels the reads.</param>
@@ -79,8 +79,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     }
 
     /// <summary>
-    /// Replaces each root with the chunks of that or a later state of its key. A tree is read entirely before its first chunk is
-    /// returned, so a slow caller neither loses pages to garbage collection nor delays it.
+    /// Replaces each root record with the chunks of its collection, possibly from a later version. A tree is read entirely before
+    /// its first chunk is returned, so a slow caller neither loses pages to garbage collection nor delays it.
     /// </summary>
     public async IAsyncEnumerable<BackupRecord> ExpandAsync(IAsyncEnumerable<BackupRecord> records)
     {
@@ -193,7 +193,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
             throw new MalformedBytesException(defect);
     }
 
-    // Repeats the failed gets of a phase until all are done.
+    // Sends a batch of gets, and retries the failed ones until all have succeeded.
     private async Task SendAsync(Phase gets)
     {
         gets.Results = new OperationResult[gets.Requests.Count];

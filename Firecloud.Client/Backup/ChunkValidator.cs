@@ -8,7 +8,7 @@ internal sealed class ChunkValidator
     private BackupRecord? _incomplete;
     private long _nextOffset;
 
-    /// <summary>Gets the error for a file that ends now, or null if it may end.</summary>
+    /// <summary>Gets the error to report if the file ends here, or null if no collection is incomplete.</summary>
     public string? EndError =>
         _incomplete is { } chunk ? $"{Describe(chunk)} ends after {_nextOffset} of {chunk.Count} elements." : null;
 

@@ -291,7 +291,8 @@ public static class FirecloudBackup
         var scan = new RangeScanReader(client);
         var totals = await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        // The replicas' own counts are inexact while writes are in flight, and two cells can both count a key that has moved.
+        // Skip the counting scan only if the replicas' key counts are exact. They are inexact while writes are in flight, and two
+        // cells can both count a key that has moved.
         if (totals.IsCurrent && !cluster.Configuration.Placement.HasOtherCells && totals.Keys >= nonExpiringCount)
             return summary;
         var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };

@@ -16,10 +16,10 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
 {
     private const int AttemptTimeoutMs = 10_000;
 
-    // A tree of this size is written while its key is locked, so that it does not pause the garbage collection of a shard.
+    // A tree of up to this many pages is written under a lock on its key, which avoids pausing the shard's garbage collection.
     private const int MaxLockedPages = 64;
 
-    // The value is null if the client may not register.
+    // The registrations that pause garbage collection. A value is null if the client lacks the admin rights to register.
     private readonly Dictionary<int, BackupRegistration?> _registrationsByShard = [];
     private ClusterView? _cluster;
 
@@ -137,7 +137,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         }
     }
 
-    // Consumes the chunks of one collection, and stores the pages that are not left to the commit.
+    // Builds a tree from the chunks of one collection, and returns the put of its root. Each page is written either here or in
+    // the transaction that commits the root.
     private async Task<Operation> BuildAsync(Key key, IAsyncEnumerator<BackupRecord> source)
     {
         _cluster ??= await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
@@ -147,7 +148,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var put = first.ToPut();
         var pages = BuildPagesAsync().GetAsyncEnumerator(CancellationToken.None);
         await using var disposal = pages.ConfigureAwait(false);
-        // A writer for each small list would cost more than the list itself.
+        // Create a bulk writer only if there are pages to write, because it costs more than writing a small list.
         if (await pages.MoveNextAsync().ConfigureAwait(false))
             await WriteAllAsync(CreatePagePutsAsync(), new ProgressStep("pages", null)).ConfigureAwait(false);
         var needsCommit = registration is not null || builder.Pages.Count > 0;
@@ -195,7 +196,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             } while (await pages.MoveNextAsync().ConfigureAwait(false));
         }
 
-        // The pages of a lost cell need no protection, because no collector can read the key before its marked put.
+        // A page may be written before its root only if it is safe from garbage collection. A cell restore needs no registration
+        // for this, because the garbage collector cannot read a key until it has been restored.
         TreePage? TakePage() =>
             (RestoresCell || registration is not null) && builder.Pages.TryDequeue(out var page) ? page : null;
 
@@ -205,13 +207,14 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             var phases = registration is null
                 ? restore.CommitWithPages(put, builder.Pages, AttemptTimeoutMs, priority)
                 : restore.CommitRegistered(put, registration.FirstEntry, AttemptTimeoutMs, priority);
-            // A cancelled transaction would leave its lock behind.
+            // The transaction is not cancellable, because a cancellation would leave its lock behind.
             await client.Transactions.RunAsync(phases, client.Operations.Flow, CancellationToken.None).ConfigureAwait(false);
             return restore.Result!.Value;
         }
     }
 
-    // Returns null if the client may not register, but the pages still fit into one transaction.
+    // Pauses garbage collection in the key's shard. Returns null if the client lacks the rights to do so, but the pages still fit
+    // into one transaction.
     private async ValueTask<BackupRegistration?> TryRegisterAsync(Key key, long pageBytes)
     {
         var (shard, maxBytes) = (key.Shard(_cluster!.Configuration.Shards), _cluster.Limits.MaxTreeWriteBytes);
@@ -237,7 +240,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             ExpectedVersion = RestoresCell ? record.Version : default,
         };
 
-    // The commit of a tree takes the position of a put in the batches, which therefore order, limit and retry it too.
+    // Wraps the commit of a tree as a put, so that the bulk writer orders, throttles and retries it like any other write.
     private sealed record RootPut : Operation
     {
         [SetsRequiredMembers]

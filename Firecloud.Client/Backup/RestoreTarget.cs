@@ -31,7 +31,8 @@ internal static class RestoreTarget
             for (var order = -1; order < 0 && found.Offset == 0; restored += hasGap ? 0 : 1)
             {
                 order = MoveToNextKey(file) ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
-                // A restore leaves gaps only among its last writes, so an earlier gap means that a client has deleted a key.
+                // Count the keys since the first missing one. An interrupted restore leaves gaps only among its last writes, so
+                // an earlier gap means that a client has deleted a key.
                 if (sinceMissing > 0 || (order < 0 && file.Current.ExpiresAt == 0))
                     sinceMissing++;
                 if (order > 0 || sinceMissing > BulkWriter.MaxWritesInFlight || (order == 0 && !IsCopy(found, file.Current)))

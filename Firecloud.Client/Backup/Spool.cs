@@ -54,11 +54,11 @@ internal sealed class Spool : IDisposable
         }
         catch (IOException)
         {
-            // The buffered data is no longer needed.
+            // A failed flush is ignored, because the buffered data is no longer needed.
         }
     }
 
-    // Only the user can open the file. It loses its name immediately, so that a killed process leaves no data behind.
+    // Only the current user can open the file. It is unlinked immediately, so that a killed process leaves no data behind.
     private static FileStream CreateFile()
     {
         var path = Path.GetTempFileName();

@@ -10,7 +10,7 @@ internal sealed class ProgressStep(string name, IProgress<BulkProgress>? progres
 {
     private const int ReportIntervalMs = 100;
 
-    // A total can be inexact or outdated, so it must not signal completion.
+    // Estimates are capped below 100%, because the expected total can be inexact or outdated.
     private const double MaxEstimatedFraction = 0.999;
 
     private readonly RateEstimator _recordRate = new();

@@ -151,7 +151,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     // returns. A call that races with closing is then completed by either the caller or AbortAll.
     private TaskCall<T> Register<T>(StoreKey key, TaskCall<T> call)
     {
-        // The gateway would refuse the call too, but only after two thread switches, which take CPU time from the admitted calls.
+        // Shed excess calls here. The gateway would refuse them too, but only after two thread switches, which take CPU time from
+        // the admitted calls.
         if (connection is not LocalConnection && _inFlightCount >= FirecloudClientOptions.GatewayLimits.MaxPending)
         {
             call.Complete(TooManyCallsResult);
@@ -165,7 +166,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         return call;
     }
 
-    // A local node checks the sizes, but it accepts all reserved keys from callers in its process.
+    // Reserved keys are validated here for an embedded node, because it accepts all of them from callers in its process.
     private string? ValidateReservedKey(PendingRequest call) =>
         connection is LocalConnection && ReservedKeys.Contains(call.Key)
             ? connection.Store.Limits!.ValidateRequest(call.Key, call.Operation)

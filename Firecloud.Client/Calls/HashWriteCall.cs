@@ -3,7 +3,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Calls;
 
-/// <summary>A call that changes a hash. It continues in <see cref="TreeWrites"/> if the hash is or becomes a tree.</summary>
+/// <summary>
+/// A call that changes a hash. If the hash is large enough to be stored as a tree, <see cref="TreeWrites"/> completes the call.
+/// </summary>
 internal sealed class HashWriteCall<T>(
     Key key,
     Operation operation,

@@ -178,7 +178,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
                 var name = address.ToString();
                 if (!connection.Membership.IsMember(name))
                 {
-                    // Behind forwarded ports, any address other than a seed may belong to a member that is not yet known.
+                    // With port forwarding, probe only seeds. Any other address may belong to a member that is not yet known.
                     if (peers.HasForwardedPeers && !connection.Seeds.Any(address.HasSameAddress))
                         continue;
                     var found = await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false);

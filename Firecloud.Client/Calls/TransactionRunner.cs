@@ -80,7 +80,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         return result.Task;
     }
 
-    /// <summary>Runs the phases of a state machine that has no evaluation.</summary>
+    /// <summary>Sends the requests of a state machine phase by phase, without calling an evaluation function.</summary>
     public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
     {
         foreach (var phase in phases)
@@ -132,7 +132,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     await EvaluateAsync().ConfigureAwait(false);
                     continue;
                 }
-                // The locks of a closed flow must still be removed, so their removal uses a new flow of the principal.
+                // Release the locks through a new flow of the same user, because the caller's flow may have been closed.
                 var phaseFlow =
                     flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
                         ? new Flow(flow.Principal)
@@ -140,7 +140,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 if (filter is not null && phase.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
                     phase.Filter = filter.Invoke;
                 var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
-                // The caller continues only now, so that its next request follows the removal of the locks.
+                // Complete the caller's task only after sending, so that its next request is queued behind the lock releases.
                 if (transaction.Result is { } early && !Context.IsThrottled)
                     result.TrySetResult(early);
                 phase.Results = await sending.ConfigureAwait(false);
@@ -152,7 +152,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             result.TrySetException(e);
         }
 
-        // A new client learns the limits and its rights during the first phase, which creates a slot or reads but never locks.
+        // Validates the keys as soon as the limits and the client's rights are known. A new client learns them during the first
+        // phase, which is early enough because that phase takes no locks.
         bool TryRefuse(ref bool isValidated)
         {
             if (isValidated || connection.Store.Limits is null)

@@ -8,15 +8,15 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client.Calls;
 
 /// <summary>
-/// Executes the calls that change a tree, which its owner cannot do. Concurrent calls on one key form a
-/// <see cref="CommandGroup"/>, so they share a commit. The class is thread-safe.
+/// Executes writes to collections that are stored as trees of pages, which the key's owner cannot change in one operation.
+/// Concurrent calls on one key form a <see cref="CommandGroup"/>, so they share a commit. The class is thread-safe.
 /// </summary>
 /// <param name="runner">The runner that sends the phases.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
 /// <param name="timeout">The default timeout of a call.</param>
 internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection connection, TimeSpan timeout)
 {
-    // A group also serves calls whose timeouts are longer than the default.
+    // The timeout of a group commit has a minimum, because its calls may have longer timeouts than the client's default.
     private const int MinGroupTimeoutMs = 2000;
 
     private readonly GroupQueue _queue = new(runner.Context, Math.Max(MinGroupTimeoutMs, (int)timeout.TotalMilliseconds));
@@ -27,7 +27,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     /// <summary>Returns true if the latest call on a key has needed a tree. The result is only a hint.</summary>
     public bool IsLikelyTree(Key key) => _treeKeys.Contains(key);
 
-    /// <summary>Returns true if a direct attempt has written nothing because only a tree can take its fields.</summary>
+    /// <summary>Returns true if an ordinary write was not applied because the hash must be stored as a tree.</summary>
     public bool IsNeededAfter(ClientCall call, in OperationResult result) =>
         result.Outcome == Outcome.NeedsTree
         || (result.Reason == RefusalCode.BadRequest && call.Operation.Value!.Length > connection.Store.Limits?.MaxValueBytes);
@@ -35,7 +35,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     /// <summary>Executes and completes a call that has not been applied. The task never faults.</summary>
     /// <param name="call">The call.</param>
     /// <param name="startMs">The value of <see cref="NowMs"/> at which the call's timeout has started.</param>
-    /// <param name="isFirstAttempt">True if the call has skipped the owner.</param>
+    /// <param name="isFirstAttempt">True if the call was not first sent to the key's owner as an ordinary write.</param>
     /// <param name="cancellationToken">The caller's token.</param>
     public async Task RunAsync(ClientCall call, long startMs, bool isFirstAttempt, CancellationToken cancellationToken)
     {
@@ -50,7 +50,8 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
         catch (OperationCanceledException)
         {
-            // The group continues for its other calls. If it has evaluated this one, the call reports an unknown outcome instead.
+            // The group commit continues for the other calls. If it already includes this call, Complete converts the refusal to
+            // an unknown outcome.
             result = cancellationToken.IsCancellationRequested
                 ? FailureResults.Cancelled
                 : OperationResult.Refused(
@@ -60,7 +61,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
                 );
         }
         call.Complete(result);
-        if (isFirstAttempt) // A node has already counted a direct attempt.
+        if (isFirstAttempt) // Otherwise, the request metrics already include the call's first attempt.
         {
             var reported = new OperationResult(call.Kind) { Reason = call.Reason };
             runner.Report(CompletedRequest.From(call.Operation.Kind, reported, TimeSpan.FromMilliseconds(NowMs - startMs)));
@@ -95,7 +96,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
     }
 
-    // The caller may be the gateway's thread, which must not evaluate commands.
+    // Runs the group on the thread pool, because the caller may be the gateway's thread, which must not evaluate commands.
     private void Start(CommandGroup? group)
     {
         if (group is not null)

@@ -51,7 +51,7 @@ internal static class ClientSystem
         }
         catch (ConfigurationException e)
         {
-            // The transport's message is addressed to the operator of a node.
+            // Reword the transport's message for a client, because it refers to the settings of a node.
             var cause = e
                 .Message.Replace($"{Secrets.Section}.secrets[0]", "The client's secret", StringComparison.Ordinal)
                 .Replace($" {Secrets.WeakSecretRemedy}", "", StringComparison.Ordinal);

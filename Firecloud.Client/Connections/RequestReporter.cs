@@ -18,8 +18,7 @@ internal sealed class RequestReporter(Action<int, RequestReport> send)
     /// <summary>The maximum number of requests that are kept while no node is reachable. Each request uses 8 bytes.</summary>
     public const int MaxUnreported = 65536;
 
-    // The first list holds the requests that completed between two attempts. The others are indexed by the member that received
-    // the last attempt, plus one.
+    // List i + 1 holds the requests whose last attempt went to member i. List 0 holds those that completed between two attempts.
     private readonly List<CompletedRequest>[] _byTarget =
     [
         .. Enumerable.Range(0, Votes.MaxMembers + 1).Select(_ => new List<CompletedRequest>()),

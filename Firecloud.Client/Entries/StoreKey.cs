@@ -17,8 +17,8 @@ public readonly record struct StoreKey(byte[] Bytes)
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
     /// <summary>
-    /// Gets a value indicating whether the key may be the key of a lock or a page. Applications cannot set this property, so
-    /// their data operations reach neither.
+    /// Gets a value indicating whether the key may be the reserved key of a lock or of a collection's page. The property is
+    /// internal, so that applications cannot access those keys.
     /// </summary>
     internal bool AllowsLock { get; init; }
 

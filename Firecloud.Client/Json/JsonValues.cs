@@ -40,7 +40,7 @@ internal static class JsonValues
         }
         catch (JsonException e)
         {
-            _ = Deserialize(entry, type); // Throws if the error has another cause.
+            _ = Deserialize(entry, type); // Throws if the cause is not an undeclared property.
             throw new NotSupportedException(
                 $"The update would drop the stored property {e.Path}, which {typeof(T)} does not declare. Nothing was written. "
                     + "Keep it with [JsonExtensionData], or drop it with "
@@ -89,7 +89,7 @@ internal static class JsonValues
                 JsonContracts.PreventDataLoss(type, hasAllMetadata: RuntimeFeature.IsDynamicCodeSupported)
             ),
         };
-        // A generated context that does not configure names would ignore every property that the reflection overloads write.
+        // Default a source-generated context to camelCase, or it would ignore the properties that the reflection overloads write.
         if (
             options
                 is {

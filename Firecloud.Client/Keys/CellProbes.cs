@@ -16,7 +16,7 @@ internal static class CellProbes
         var keys = new SortedDictionary<int, string>();
         var shards = store.Nodes.Membership.Cells?.Placement.Map.Shards ?? [];
         var cells = shards.DistinctBy(shard => shard.Cell).Count();
-        // A hash tag in the prefix puts all keys into one shard.
+        // If the prefix contains a hash tag, all keys map to one shard, so only one cell can be probed.
         if (StoreKey.FromString($"{prefix}-0").CopyToKey().ShardHash == StoreKey.FromString($"{prefix}-1").CopyToKey().ShardHash)
             cells = Math.Min(cells, 1);
         for (var i = 0; keys.Count < cells; i++)

@@ -37,7 +37,7 @@ internal sealed class CollectionReader(
     /// <summary>Gets the result of the get to which the latest elements belong.</summary>
     public OperationResult State { get; private set; } = state;
 
-    /// <summary>Gets the callback that receives the memory of a read in bytes, before each fetch. It may throw.</summary>
+    /// <summary>Gets a callback that receives a read's memory usage in bytes before each fetch. It may throw.</summary>
     public Action<long>? Charge { get; init; }
 
     /// <summary>Gets the size of the visited nodes or selected elements at which a read is refused, in bytes.</summary>
@@ -67,7 +67,7 @@ internal sealed class CollectionReader(
         do
         {
             chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
-            // A cursor of a list is a position, which pushes and pops shift.
+            // Fail if the cursor has become invalid. The cursor of a list is an index, which any push or pop can shift.
             if (State.Version != version && (State.ValueKind == ValueKind.List || Root?.Id != treeId))
                 throw Refuse(RefusalReason.Busy, "has changed, and its earlier elements are no longer stored. Read it again");
             yield return chunk;
@@ -110,7 +110,7 @@ internal sealed class CollectionReader(
             Charge?.Invoke(bytes);
             if (failure is null && !pages.HasMissing)
                 return result!;
-            // If a later root still refers to an absent page, the tree is corrupt.
+            // After a missing page, retry with the current root. If the same page is missing again, the tree is corrupt.
             if (failure is not null && (failure.AbsentPage is not { } page || !absent.Add(page)))
                 throw ResultConverter.GetException(failure.Result, cancellationToken)!;
             var remainingMs = (long)(store.Timeout - Stopwatch.GetElapsedTime(startedAt)).TotalMilliseconds;
@@ -147,7 +147,7 @@ internal sealed class CollectionReader(
 
     private async Task FetchAsync(PageSet pages, long timeoutMs)
     {
-        // The pages of a forged tree can be much larger than their parents state.
+        // Limit the bytes that are kept, because the pages of a forged tree can be much larger than their parent pages declare.
         var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxCommitBytes;
         var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), timeoutMs)
         {

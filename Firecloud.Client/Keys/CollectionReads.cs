@@ -65,7 +65,7 @@ internal static class CollectionReads
         }
     }
 
-    /// <summary>Returns an entry that is never a summary. A list, which has no flat form, becomes a JSON string.</summary>
+    /// <summary>Returns an entry that contains all elements of a collection. A list is returned as a JSON string.</summary>
     public static async Task<Entry?> GetWholeEntryAsync(StoreOperations store, StoreKey key, CancellationToken token)
     {
         var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);

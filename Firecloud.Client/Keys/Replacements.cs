@@ -25,7 +25,7 @@ internal static class Replacements
             var result = await store.CallAsync(key, write, state => state, token).ConfigureAwait(false);
             if (result.Outcome != Outcome.NeedsTree)
                 return ResultConverter.ToReplaceResult(result);
-            // The pages of a replaced tree are garbage, so the elements must be read before the write.
+            // Read the elements before the write, because the pages of a replaced tree can be garbage-collected.
             var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
             var elements = await reader.ReadAllAsync().ConfigureAwait(false);
             if (!ValueKinds.IsTree(reader.State.ValueKind))

@@ -36,7 +36,8 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         while (true)
         {
             await ((Task)task).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            // Any other exception may have been caused by inconsistent reads, so it is rethrown only if the reads are valid.
+            // Propagate cancellations and store failures immediately. Any other exception may have been caused by inconsistent
+            // reads, so it is rethrown only after the reads have been validated.
             if (task.IsCanceled || task.Exception?.InnerException is FirecloudException)
                 return await task.ConfigureAwait(false);
             TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.Writes.Count > 0))];

@@ -101,8 +101,8 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Observes the error of a task, so that the application does not get an UnobservedTaskException event.</summary>
     internal static void Abandon(Task? task) => _ = task?.ContinueWith(t => t.Exception, TaskScheduler.Default);
 
-    // A response can arrive during a listing and then wait for the application. Only its arrival time shows that it may be older
-    // than the listing.
+    // Also returns the arrival time. A response that arrives during a listing of all keys is processed later, and only its
+    // arrival time shows that it may be older than the listing.
     private async Task<(WatchResponse, long)> RequestAsync()
     {
         var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);

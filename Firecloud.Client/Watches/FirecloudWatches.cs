@@ -12,7 +12,7 @@ internal static class FirecloudWatches
     // The interval at which a watch checks the client's map while the cells do not agree with that map.
     private static readonly TimeSpan MapCheckInterval = TimeSpan.FromMilliseconds(50);
 
-    // The interval of that check at other times. A cell that has been removed cannot report that its shards have moved.
+    // The map is also checked periodically otherwise, because a removed cell cannot report that its shards have moved.
     private static readonly TimeSpan IdleMapCheckInterval = TimeSpan.FromSeconds(1);
 
     // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
@@ -121,7 +121,7 @@ internal static class FirecloudWatches
             }
         }
 
-        // A listing needs all cells, so it would stop the events of the available cells until the last one has returned.
+        // Postpone the listing of all keys while a cell is failing, because it would block the events of the other cells.
         bool IsFullReadDue(bool isStalled) =>
             coverage is { NeedsFullRead: true, IsCovered: true }
                 ? options.OnlyChanges || !cells.Exists(cell => cell.IsFailing)
@@ -162,7 +162,8 @@ internal static class FirecloudWatches
         async Task WaitForStepAsync()
         {
             var steps = cells.ConvertAll(cell => cell.StartStep());
-            // A watch of a single cell needs no timer, because only a response can reveal the first move.
+            // Wake up periodically to check the cluster map. With a single cell, only a response can reveal a shard move, so no
+            // timer is needed.
             if (coverage.NeedsFullRead && (store.Nodes.HasOtherCells || coverage.HasConflict))
             {
                 wait ??= StartWait();

@@ -6,7 +6,7 @@ namespace Firecloud.Client.Watches;
 /// <param name="onStall">The callback for the stalls during which no cell serves the watch.</param>
 internal sealed class PartialStalls(Action<string>? onStall)
 {
-    // A cell responds at least every 3 s, and a stall is reported after 6 s.
+    // This threshold lies between a healthy cell's longest response interval (3 s) and the stall timeout (6 s).
     private static readonly TimeSpan MaxSilence = TimeSpan.FromSeconds(5);
 
     private long _servedAt;

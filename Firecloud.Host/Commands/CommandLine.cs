@@ -138,7 +138,7 @@ internal static class CommandLine
 
     private static bool HasName(Option option, string name) => option.Name == name || option.Aliases.Contains(name);
 
-    // The parser's own message names a .NET type and no remedy.
+    // Integers are validated here, because the parser's own error message names a .NET type and no remedy.
     private static void CheckInteger(string name, Type type, string value)
     {
         type = Nullable.GetUnderlyingType(type) ?? type;

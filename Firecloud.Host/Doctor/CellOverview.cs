@@ -99,7 +99,7 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             .Where(s => known.Overlaps(GetListedMembers(s)))
             .DefaultIfEmpty(home)
             .ToArray();
-        // A cell 0 that has lost its state lists only itself, and must not hide the other cells.
+        // Prefer the cluster map with the most cells, because cell 0 lists only itself after it has lost its state.
         var cluster = statuses
             .GroupBy(s => s.ScaleOut?.ClusterId)
             .MaxBy(g => (g.Max(s => s.ScaleOut?.Cells.Count), g.Key is not null))!;

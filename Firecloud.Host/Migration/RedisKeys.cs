@@ -39,7 +39,8 @@ internal sealed class RedisKeys : ITransferTarget
     {
         foreach (var database in _databases)
         {
-            // StackExchange.Redis ignores the response to its implicit SELECT, and would use the wrong database if that failed.
+            // Check the database explicitly. StackExchange.Redis ignores the response to its implicit SELECT, and would use the
+            // wrong database if that command failed.
             if (database.Number != 0)
                 await _session.SendAsync(database.Number, "SELECT", database.Number);
             await foreach (var each in new RedisReader(_session, database, _limits).ReadAsync())

@@ -120,7 +120,7 @@ internal static class RedisOptions
             X509Certificate2Collection chain = [];
             chain.ImportFromPemFile(file);
             using var pem = X509Certificate2.CreateFromPemFile(file, parsed.GetValue(PrivateKey));
-            // TLS on Windows cannot use the ephemeral key of a PEM file.
+            // Reload the certificate as PKCS #12, because TLS on Windows cannot use the ephemeral key of a PEM file.
             var certificate = X509CertificateLoader.LoadPkcs12(pem.Export(X509ContentType.Pkcs12), null);
             tls.ClientCertificateContext = SslStreamCertificateContext.Create(certificate, chain, offline: true);
         }

@@ -90,7 +90,7 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
             var config = SettingsLayer.Merge(NodeOptions.ReadEnvironment());
             if (file is not null)
             {
-                // ConfigFiles would report a file in an inaccessible directory as missing.
+                // This call throws if access to the directory is denied. ConfigFiles would report the file as missing.
                 _ = File.GetAttributes(file);
                 config = config.WithFallback(ConfigFiles.Read(file));
             }

@@ -54,7 +54,7 @@ internal static partial class Printer
                 PrintResult(json, 0, "", [("found", true), .. content, ("count", entry.Count), ("version", $"{entry.Version}")]);
                 continue;
             }
-            // The chunks share one pair of brackets.
+            // Strip the brackets between chunks, so that the output is one JSON array or object.
             var text = ValueFormat.ToDisplayBytes(type, elements)[(isFirst ? 0 : 1)..^(next == 0 ? 0 : 1)];
             if (!isFirst && elements.Count > 0)
                 StandardOutput.Write(","u8);

@@ -49,7 +49,8 @@ internal sealed class NodeService(
             _spare = new SpareNode(config, StartServersAsync, reloader => SpareProbeServer.StartAsync(settings, reloader));
             if (source is not null)
                 _spare.Reloader.Follow(source);
-            // Stopping during the startup would look like a termination signal, and hide the spare's error.
+            // Stop the host when the spare node ends, but only after startup. An earlier stop would look like a termination
+            // signal and hide the spare's error.
             var completion = _spare.Completion;
             host.ApplicationStarted.Register(() => completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default));
             return;
@@ -95,7 +96,7 @@ internal sealed class NodeService(
         return servers;
     }
 
-    // Starting the control system takes CPU time, which the first requests and other nodes on this machine need more urgently.
+    // The control plane starts last, because the first requests and other nodes on this machine need the CPU more urgently.
     private static async Task WarmUpAndStartControlPlaneAsync(FirecloudNode node)
     {
         await WarmUp.RunAsync(node);

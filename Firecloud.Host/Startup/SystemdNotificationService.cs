@@ -50,7 +50,8 @@ internal sealed class SystemdNotificationService(NodeService node) : BackgroundS
         }
     }
 
-    // "systemctl restart" returns on this notification, so it gates a rolling restart. No quorum depends on a spare.
+    // "systemctl restart" waits for this notification, so a rolling restart continues only when the node is ready. A spare node
+    // is ready immediately, because no quorum depends on it.
     private async Task NotifyWhenReadyAsync(SystemdNotifier systemd, CancellationToken stoppingToken)
     {
         var readiness = new ReadinessGate();

@@ -68,7 +68,7 @@ internal static class WarmUp
         }
         catch (AskTimeoutException)
         {
-            // The time for the wait has passed.
+            // The wait has timed out, so continue without the remaining members.
         }
     }
 

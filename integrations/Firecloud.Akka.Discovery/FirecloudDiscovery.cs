@@ -17,7 +17,7 @@ public static class FirecloudDiscovery
         {ReplaceSetting} = off
         """;
 
-    // The port filter would hide nodes that share a host from each other.
+    // filter-on-fallback-port is off, because nodes on the same host use different ports and would not discover each other.
     private const string AkkaOverrides = """
         akka.discovery.method = firecloud
         akka.management.cluster.bootstrap {
@@ -72,7 +72,7 @@ public static class FirecloudDiscovery
         return builder
             .AddHocon(Defaults, HoconAddMode.Append)
             .AddHocon(DiscoveryProvider.DefaultConfiguration(), HoconAddMode.Append)
-            // A node that still has seed nodes never performs a lookup, but nodes without seed nodes must find it.
+            // Register at startup. A node that has seed nodes never performs a lookup, but other nodes must still find it.
             .AddStartup((system, _) => LocalRegistration.Get(system));
     }
 
@@ -99,7 +99,8 @@ public static class FirecloudDiscovery
                 async (system, _) =>
                 {
                     ManagementEndpoint.ValidateAutoStart(system.Settings.Config);
-                    // A startup task would run too late for an application that waits for the cluster while it starts actors.
+                    // Start here, because AddStartup would run too late if the application waits for the cluster while it starts
+                    // its actors.
                     LocalRegistration.Get(system);
                     await ManagementEndpoint.StartAsync(system).ConfigureAwait(false);
                     await ClusterBootstrap.Get(system).Start().ConfigureAwait(false);

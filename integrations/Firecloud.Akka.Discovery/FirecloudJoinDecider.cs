@@ -19,7 +19,7 @@ internal sealed class FirecloudJoinDecider : LowestAddressJoinDecider
         var decision = await base.Decide(info).ConfigureAwait(false);
         if (decision is not JoinSelf)
             return decision;
-        // A timeout could abandon a successful claim, which would block every other node.
+        // Wait indefinitely, because a timeout could abandon a successful claim, which would block every other node.
         var claim = LocalRegistration.Get(_system).Actor.Ask<bool>(new RegistrationActor.Claim(), Timeout.InfiniteTimeSpan);
         return await claim.ConfigureAwait(false) ? decision : KeepProbing.Instance;
     }

@@ -29,7 +29,7 @@ internal sealed class LocalRegistration : IExtension
         };
         var props = Props.Create(() => new RegistrationActor(registrar)).WithDeploy(Deploy.Local);
         Actor = system.SystemActorOf(props, "firecloud-discovery");
-        // The registration must prevent a second cluster until the node's singletons and shards have stopped.
+        // Deregister only after the node's singletons and shards have stopped, so that no second cluster forms while they run.
         CoordinatedShutdown
             .Get(system)
             .AddTask(CoordinatedShutdown.PhaseClusterShutdown, "firecloud-deregister", () =>
@@ -57,7 +57,7 @@ internal sealed class LocalRegistration : IExtension
         return new Registration(node, new UriBuilder("http", host).Uri.Host, port, lease);
     }
 
-    // The node must register under the name that the bootstrap looks up, for which a setup overrides the configuration.
+    // Returns the service name that the cluster bootstrap looks up. A ClusterBootstrapSetup overrides the HOCON settings.
     private static string ReadServiceName(ActorSystem system, Config config)
     {
         var setup = system.Settings.Setup.Get<ClusterBootstrapSetup>().GetOrElse(null!)?.ContactPointDiscovery;

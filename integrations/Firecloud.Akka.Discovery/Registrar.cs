@@ -61,7 +61,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
                     }
                     : new Observation(version, TimeSpan.Zero, last.Versions + 1, isForeign ? last.ForeignRenewals + 1 : 0);
         }
-        // A node can be paused after it has joined the cluster, but before it has set IsMember in its registration.
+        // A node without IsMember may still be a member, because it can be paused between joining and setting the flag.
         var hasMember = all.Exists(r => r.Value.IsMember);
         var mayLackMark = all.Exists(r =>
             !r.Value.IsMember && !HasOwnEndpoint(r.Value) && current[r.Value.Node].Versions < FreshVersion
@@ -80,7 +80,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
     /// <summary>Returns true if the local node may form a cluster, because it is now the only registered member.</summary>
     public async Task<bool> TryClaimAsync()
     {
-        // A claim that cannot succeed must not obstruct the claims of other nodes.
+        // Check before writing, so that a claim that cannot succeed does not obstruct the claims of other nodes.
         if ((await ReadMembersAsync().ConfigureAwait(false)).Any(node => node != self.Node))
             return false;
         // Each claimant writes before it reads, so at least one of two claimants sees the other.

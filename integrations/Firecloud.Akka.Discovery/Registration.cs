@@ -20,7 +20,7 @@ internal sealed record Registration(string Node, string Host, int Port, TimeSpan
         var all = new List<(Registration, EntryVersion)>();
         await foreach (var (_, entry) in client.EntriesAsync(KeyRange.Prefix(Prefix(service))).ConfigureAwait(false))
             all.Add((JsonSerializer.Deserialize(entry.Value.Span, RegistrationJson.Default.Registration)!, entry.Version));
-        // A range read omits the keys that the user may not read, whereas a get is refused.
+        // Detect missing permissions with a get, which throws. A range read silently omits the keys that the user may not read.
         if (all.Count == 0)
             await client.GetAsync(Prefix(service)).ConfigureAwait(false);
         return all;

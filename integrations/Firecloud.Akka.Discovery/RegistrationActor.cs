@@ -44,7 +44,8 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
     {
         var state = _cluster.State;
         var members = GetMembers(state);
-        // A starting node must probe an endpoint before it deletes the registration. In a cluster, one reader is enough.
+        // In a cluster, only the leader deletes expired registrations. A node that has not joined does so only once the cluster
+        // bootstrap is probing the registered endpoints.
         var expireOthers = members.Count == 0 ? _isProbing : state.Leader == _cluster.SelfAddress;
         await TryAsync(() => _registrar.RenewAsync(members, expireOthers)).ConfigureAwait(true);
         if (members.Count == 0 && _registrar.Unresponsive is { } member && member != _reportedMember)

@@ -27,10 +27,10 @@ internal sealed class EmbeddedNode : IExtension
         var logger = services?.GetService<ILoggerFactory>()?.CreateLogger("Firecloud.Node");
         var lifetime = services?.GetService<IHostApplicationLifetime>();
         var maxDelay = SystemClient.ReadMaxDownedDelay(application);
-        // Ignoring the application's section could start a node without the secrets or users that it defines.
+        // Inherit the application's firecloud section, so that the node does not start without secrets or users defined there.
         if (application.Settings.Config.HasPath(Section))
             settings = settings.WithFallback(application.Settings.Config.GetValue(Section).AtKey(Section));
-        // The node's own hook would stop the node at process exit, while the application's hook still needs it.
+        // Disable the node's process exit hook, because the application still needs the node during its own shutdown.
         settings = settings.WithFallback("akka.coordinated-shutdown.run-by-clr-shutdown-hook = off");
         var config = FirecloudNode.SystemConfig(EmbeddedNodeLog.AddTo(settings));
 
@@ -51,7 +51,7 @@ internal sealed class EmbeddedNode : IExtension
             system.Terminate().Wait();
             throw;
         }
-        // The host can stop without that callback, because each phase of the coordinated shutdown has a timeout.
+        // Also stop the node with the host, which does not wait for the termination callback if a shutdown phase times out.
         lifetime?.ApplicationStopped.Register(() => StopAsync().Wait());
         _ = system.WhenTerminated.ContinueWith(_ => OnNodeTerminated(application), TaskScheduler.Default);
     }
@@ -85,7 +85,7 @@ internal sealed class EmbeddedNode : IExtension
         await Node.System.Terminate().ConfigureAwait(false);
     }
 
-    // Without its node, the application has no client, and only a restart of the process restores the node's votes.
+    // Shuts down the application, because its client needs the node, and only a process restart can restart the node.
     private void OnNodeTerminated(ActorSystem application)
     {
         if (_isStopping)

@@ -12,7 +12,7 @@ namespace Firecloud.Hosting;
 /// <remarks>Akka calls this class on the thread that logs, so the last messages of a failing node are not lost.</remarks>
 internal sealed class EmbeddedNodeLog : AkkaLog
 {
-    // Akka instantiates this class without arguments while it creates the actor system.
+    // Passes the logger to the new instance, because Akka constructs this class without arguments.
     private static readonly AsyncLocal<ILogger?> LoggerOfNewSystem = new();
 
     private readonly ILogger? _logger = LoggerOfNewSystem.Value;

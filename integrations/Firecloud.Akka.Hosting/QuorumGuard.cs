@@ -16,7 +16,7 @@ internal static class QuorumGuard
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(5);
 
-    // The lock remains for this long after its holder has stopped, so that the next holder no longer counts those votes.
+    // The lock outlives a stopped holder by this lease, so that the next holder no longer counts the stopped node's votes.
     private static readonly LockOptions Turn = new() { Lease = TimeSpan.FromSeconds(3) };
 
     /// <summary>Waits until stopping the node does not end a quorum, the delay has passed, or the token is cancelled.</summary>

@@ -3,7 +3,7 @@ using Firecloud.Client;
 
 namespace Firecloud.Persistence;
 
-/// <summary>One or more whole atomic writes of an entity, which share a condition and a transaction.</summary>
+/// <summary>One or more Akka atomic writes of an entity, which are checked and committed together.</summary>
 /// <param name="PersistenceId">The entity.</param>
 /// <param name="Expected">The highest stored sequence number that the writer knows.</param>
 /// <param name="Events">The events, in order.</param>
@@ -15,7 +15,7 @@ internal sealed record Append(string PersistenceId, long Expected, List<EventRec
     public IEnumerable<string> Tags => Events.SelectMany(each => each.Tags).Distinct();
 }
 
-/// <summary>Upper bounds for the share of a transaction that some events need.</summary>
+/// <summary>Upper bounds for the keys and bytes that a set of events adds to a transaction.</summary>
 /// <param name="Keys">The number of keys.</param>
 /// <param name="Bytes">The size of all writes.</param>
 /// <param name="IndexBytes">The size of the largest index entry.</param>

@@ -39,7 +39,7 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
             var publish = TxnOperation.Put(key, new Root(timestamp, chunks, data[..inlineBytes]).Encode());
             if (guard is not null && await TryChangeRootAsync(guard, replaced, publish))
                 return;
-            // If both nodes started over, they could keep deleting each other's chunks.
+            // Do not retry a large snapshot, because two nodes that both retry could keep deleting each other's chunks.
             if (chunks.Count > 1)
             {
                 throw new InvalidOperationException(
@@ -55,7 +55,7 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
         for (var guard = await ReadGuardAsync(); guard != Guard.Initial; )
         {
             var (sequenceNr, root) = await FindLatestAsync(criteria);
-            // A range read can miss both a snapshot that is added and the one that is deleted next.
+            // Retry after a concurrent change, because a range read can miss both a new snapshot and its deleted predecessor.
             if (await HaveRootsChangedAsync())
                 continue;
             LoadedRootChanges = guard.RootChanges;
@@ -93,7 +93,10 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
         }
     }
 
-    /// <summary>Deletes the loose chunks, which aborts a save that is still writing them. Returns the resulting guard.</summary>
+    /// <summary>
+    /// Deletes the chunks that no snapshot refers to, which aborts a save that is still writing them. Returns the new guard
+    /// value.
+    /// </summary>
     public async Task<Guard> SweepAsync()
     {
         var guard = await ReadGuardAsync();

@@ -25,8 +25,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private readonly JournalWriter _writer;
     private readonly EntityQueues _queues = new();
 
-    // The sequence number that each incarnation has recovered or stored last. Its next write does not show this number, because
-    // a rejected or failed event also uses up a sequence number.
+    // The sequence number that each actor incarnation has recovered or stored last. It cannot be derived from the next write,
+    // because a rejected or failed event also uses up a sequence number.
     private readonly ConcurrentDictionary<(string PersistenceId, string WriterGuid), long> _expected = [];
     private readonly Dictionary<IActorRef, List<(string PersistenceId, string WriterGuid)>> _incarnations = [];
 
@@ -65,7 +65,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         var target = ReplayTarget.Value as ActorRefWithCell;
         var head = await _store.ReadHeadAsync(persistenceId, CancellationToken.None);
         var isStaleAsync = SnapshotLoads.Take(ReplayTarget.Value);
-        // The deleted events may be part of a snapshot that another incarnation has saved since the actor loaded its own.
+        // Skip deleted events only if the actor's snapshot is current. Another incarnation may have saved a newer snapshot and
+        // then deleted the events that it covers.
         if (fromSequenceNr <= head.DeletedTo)
         {
             if (isStaleAsync is null)
@@ -85,7 +86,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             (windowEvents, windowBytes) = (windowEvents + 1, windowBytes + entry.Value.Length);
             if (windowBytes < ReplayWindowBytes)
                 continue;
-            // Akka's replay has no backpressure, so the mailbox of a slow actor would hold the whole history.
+            // Wait for the mailbox to drain. Akka's replay has no backpressure, so a slow actor would buffer the whole history.
             while (target?.Underlying is { IsTerminated: false } cell && cell.NumberOfMessages > windowEvents)
                 await Task.Delay(5);
             (windowEvents, windowBytes) = (0, 0);
@@ -100,7 +101,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
 
     protected override bool AroundReceive(Receive receive, object message)
     {
-        // Only the requests name the persistent actor.
+        // Capture the persistent actor from the request message, because Akka does not pass it to the plugin's methods.
         if (message is WriteMessages request)
             Register(request);
         ReplayTarget.Value = (message as ReplayMessages)?.PersistentActor;

@@ -175,7 +175,7 @@ public sealed class FirecloudReadJournal
         object[] parts = [.. _adapters.Get(message.Payload.GetType()).FromJournal(message.Payload, message.Manifest).Events];
         foreach (var (i, part) in parts.Index())
         {
-            // If an adapter splits an event, a query that resumes after one part must not skip the others.
+            // If an adapter splits an event, only the last part advances the offset, so that a resumed query skips no part.
             var completed = isResumable && i < parts.Length - 1 ? offset - 1 : offset;
             yield return new EventEnvelope(Offset.Sequence(completed), id, sequenceNr, part, message.Timestamp, tags);
         }

@@ -70,8 +70,8 @@ internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
 
     protected override Task DeleteAsync(SnapshotMetadata metadata, CancellationToken cancellationToken)
     {
-        // Akka deletes a snapshot whose save has failed, in case it is partial. Here, a snapshot with that sequence number is
-        // complete, and the events before it may already be deleted.
+        // Akka deletes a snapshot whose save has failed, in case it is partial. Delete only unreferenced chunks instead, because
+        // a visible snapshot is always complete, and the events before it may already be deleted.
         if (_failedSaves.Remove(metadata))
             return RunAsync(metadata.PersistenceId, snapshots => snapshots.SweepAsync(), cancellationToken);
         var latest = metadata.Timestamp == DateTime.MinValue ? DateTime.MaxValue : metadata.Timestamp;

@@ -7,7 +7,9 @@ using Firecloud.Client;
 
 namespace Firecloud.Persistence;
 
-/// <summary>The bounds of an entity's history. Every write of the entity depends on its head.</summary>
+/// <summary>
+/// An entity's highest stored and highest deleted sequence numbers. Every write of the entity checks this record.
+/// </summary>
 internal sealed record Head(string PersistenceId, long Highest, long DeletedTo)
 {
     public static Head Decode(Entry? entry)

@@ -16,7 +16,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
     private bool _isCommitting;
     private long _failedAt;
 
-    // The wait of the next group, which ends early when the queue reaches the length.
+    // The batching delay before the next group commit, which ends early when the queue reaches QueueLength.
     private (TaskCompletionSource Filled, int QueueLength)? _linger;
 
     public TimeProvider Time { get; init; } = TimeProvider.System;
@@ -51,8 +51,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         {
             try
             {
-                // After a failure, an append must reach its keys before it joins a group. An unavailable cell would otherwise
-                // keep failing the entities of the other cells.
+                // After a recent failure, check that the append's keys are readable before it joins a group commit. Otherwise,
+                // one unavailable cell would keep failing groups that also contain entities of healthy cells.
                 if (Volatile.Read(ref _failedAt) is not 0 and var failedAt && Stopwatch.GetElapsedTime(failedAt) < ProbePeriod)
                 {
                     var keys = append.Tags.Select(_keys.TagCounter).Append(_keys.Head(append.PersistenceId));
@@ -63,7 +63,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
                     return null;
                 if (!mayBeStored)
                     return head;
-                // The body contains the ID of the incarnation, so it shows whose write has advanced the head.
+                // Check whether an earlier attempt succeeded. The stored event contains the ID of the actor that wrote it.
                 var lastKey = PersistenceKeys.At(_keys.Events(append.PersistenceId), append.Highest);
                 if (await client.GetAsync(lastKey, cancellationToken) is { } last)
                     return last.Value.Span.StartsWith(append.Events[^1].Body) ? null : head;
@@ -114,8 +114,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
     }
 
-    // Busy entities write again as soon as they have their results. The first of them would otherwise start a transaction of its
-    // own, for which all others would wait.
+    // Briefly delays the next group commit, because busy entities write again as soon as they have their results. The first of
+    // them would otherwise start a transaction of its own, for which all others would wait.
     private void LingerAfter(int groupSize)
     {
         lock (_queue)
@@ -150,7 +150,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
         catch (Exception e) when (PersistenceSettings.IsTransient(e))
         {
-            // The waiting appends start over too, because each further group could take a whole operation timeout to fail.
+            // Also fail the queued appends so that they retry, because each further group could take a whole timeout to fail.
             var refusal =
                 e as FirecloudRefusedException
                 ?? new(RefusalReason.Unavailable, "Firecloud did not respond to an earlier write. Nothing was written.", e);
@@ -163,7 +163,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
         catch (Exception) when (group.Count > 1)
         {
-            // Nothing was written. The cause, such as a corrupt head or a full cell, may concern only one entity.
+            // Nothing was written. Retry each half, because the cause, such as a corrupt record, may affect only one entity.
             await CommitAsync(group[..(group.Count / 2)]);
             await CommitAsync(group[(group.Count / 2)..]);
         }

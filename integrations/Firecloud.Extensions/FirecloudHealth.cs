@@ -28,7 +28,7 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
         }
         var errors = await Task.WhenAll(keys.Values.Select(key => ReadAsync(key, cancellationToken))).ConfigureAwait(false);
         var failed = keys.Keys.Zip(errors).Where(cell => cell.Second is not null).ToArray();
-        // The application can still use the keys of the other cells, so the failure of only some cells degrades it.
+        // Report Degraded if only some cells fail, because the application can still use the keys of the other cells.
         return failed.Length == 0
             ? CheckWatches()
             : new HealthCheckResult(

@@ -41,7 +41,7 @@ internal sealed class FirecloudHybridCache : HybridCache
     )
     {
         var current = _current;
-        tags = tags?.ToArray(); // The factory may start after this caller has cancelled.
+        tags = tags?.ToArray(); // Copy the tags, because the factory may start after this caller has cancelled.
         // A conditional write needs the version of the key, even if HybridCache does not read the value.
         var disabled = (options?.Flags ?? _defaultFlags) & HybridCacheEntryFlags.DisableDistributedCache;
         var readVersion = disabled == HybridCacheEntryFlags.DisableDistributedCacheRead;
@@ -140,7 +140,7 @@ internal sealed class FirecloudHybridCache : HybridCache
 
         public ValueTask RemoveByTagAsync(string tag, CancellationToken token)
         {
-            // The storage comes first. Otherwise a factory that ends between the two steps would store its result as valid.
+            // Invalidate the storage first. Otherwise, a factory that ends between the two steps would store a stale result.
             Storage.Invalidate(HybridCacheStorage.TagKeyPrefix + tag);
             return Cache.RemoveByTagAsync(tag, token);
         }

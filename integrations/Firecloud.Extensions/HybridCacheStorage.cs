@@ -91,7 +91,7 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
         var read = ReadAsync(BeginFill(key), token);
         if (key != WildcardTagKey)
             return read;
-        // This source runs HybridCache's continuation synchronously, so the continuation ends before the delivery does.
+        // Continuations of this task run synchronously, so HybridCache has the result before _wildcardDelivered completes.
         var response = new TaskCompletionSource<byte[]?>();
         _wildcardDelivered = read.ContinueWith(response.SetFromTask, TaskScheduler.Default);
         return response.Task;

@@ -13,7 +13,8 @@ internal sealed class InjectedFailures
     // and to several nodes, and every attempt must be treated alike.
     private readonly Dictionary<RequestId, bool> _unknownWrites = [];
 
-    // The slots of the commits with an unknown outcome. Their clients must not read the outcome from them, but the nodes may.
+    // The keys that record the outcomes of commits that must appear unknown. Nodes may read them, but the committing client may
+    // not.
     private readonly HashSet<(ulong Client, Key Slot)> _hiddenSlots = [];
     private ulong _localRequests;
     private long _remainingWrites;
@@ -74,7 +75,7 @@ internal sealed class InjectedFailures
     {
         lock (_gate)
         {
-            // The write continues as a transaction, whose commit must fail instead.
+            // The client will retry this write as a transaction, so save the injected failure for that transaction's commit.
             if (outcome == Outcome.NeedsTree && _unknownWrites.Remove(id))
                 _remainingWrites++;
             return _unknownWrites.ContainsKey(id);

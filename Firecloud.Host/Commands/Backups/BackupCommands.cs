@@ -105,7 +105,7 @@ internal static class BackupCommands
         {
             if (target == BackupStreams.Name)
                 omissions.ForEach(Printer.PrintError);
-            return summary; // The full backups are still needed, and their alert must still fire.
+            return summary; // An incomplete backup must not prune others or reset the backup age alert.
         }
         if (keep is { } count)
             BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);

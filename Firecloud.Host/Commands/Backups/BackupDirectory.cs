@@ -16,7 +16,7 @@ internal static class BackupDirectory
         var path = Path.TrimEndingDirectorySeparator(Path.GetFullPath(target));
         if (Path.Exists(path))
             throw new BackupFileException($"{path} already exists and is not a directory. Move it, or specify another path.");
-        // A missing parent is often a volume that is not mounted, in which case the backup would go to the wrong disk.
+        // Do not create a missing parent. It is often an unmounted volume, so the backup would go to the wrong disk.
         if (Path.GetDirectoryName(path) is var parent && !Directory.Exists(parent))
             throw new BackupFileException($"{path} cannot be written, because {parent} does not exist. Create or mount it.");
         try

@@ -189,13 +189,13 @@ internal static class CellCommands
         {
             if (await SurveyAsync(client, seeds, stop) is not { } cluster)
                 return null;
-            // A change can take hours, during which the members of cell 0 may be replaced.
+            // Refresh the seeds, because a change can take hours, during which the members of cell 0 may be replaced.
             seeds = [.. cluster.Cells[0].Status.Members, cluster.Reference.Address];
             var (state, detail) = progress.Evaluate(cluster);
             if (state != ChangeState.Pending)
                 return state == ChangeState.Completed ? cluster : throw new FirecloudOutcomeUnknownException(detail!);
             report(detail!);
-            // The rate and the remaining time differ in every poll, which would flood a log.
+            // Throttle lines that differ only in their numbers, because the rate and the remaining time change in every poll.
             var isDue =
                 sincePrinted.Elapsed >= PrintInterval
                 || !printed.Where(char.IsLetter).SequenceEqual(detail!.Where(char.IsLetter));

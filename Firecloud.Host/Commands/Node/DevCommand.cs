@@ -173,7 +173,7 @@ internal static class DevCommand
         private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(50);
         private static readonly TimeSpan SlowStart = TimeSpan.FromSeconds(30);
 
-        // Nodes that start or stop one after another log warnings about each other, which need no action.
+        // Only errors are logged during startup and shutdown, when the nodes would log harmless warnings about each other.
         public LogLevel MinLogLevel { get; private set; } = LogLevel.Error;
 
         public override Task StopAsync(CancellationToken cancellationToken)
