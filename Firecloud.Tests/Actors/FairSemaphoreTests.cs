@@ -90,7 +90,7 @@ public sealed class FairSemaphoreTests
     }
 
     [Fact]
-    public async Task Reservation_blocks_only_its_own_principal_until_its_client_stalls()
+    public async Task Memory_reservation_blocks_only_its_own_principal_and_is_revoked_when_its_client_stalls()
     {
         var pool = Reservation.CreatePool(100, _time);
         var held = new ClientAccount(CreateBudget(pool), IPAddress.Loopback, "greedy").Reservation;

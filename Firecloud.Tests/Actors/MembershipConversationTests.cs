@@ -30,7 +30,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
     }
 
     [Fact]
-    public void MembershipActor_joins_the_heartbeats_of_another_member_when_half_of_the_idle_interval_has_passed()
+    public void MembershipActor_aligns_its_heartbeats_with_those_of_a_peer_after_half_of_the_idle_interval()
     {
         Start<MembershipActor>(Master, node => Props.Create(() => new MembershipActor(node, StoreOpened.From(Store))));
         Advance(1);

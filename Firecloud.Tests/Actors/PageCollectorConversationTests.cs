@@ -54,7 +54,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Collector_lists_a_tree_with_little_garbage_only_when_it_is_idle()
+    public void Collector_scans_a_tree_with_few_garbage_pages_only_when_the_tree_is_idle()
     {
         AddGarbage(Key, 300);
         for (var i = 0; i < 5; i++)
@@ -70,7 +70,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     }
 
     [Theory, InlineData(400, false), InlineData(PageCollector.MaxListedPages + 1, true)]
-    public void Collector_deletes_much_garbage_immediately_and_reports_an_excess(int pages, bool isBehind)
+    public void Collector_deletes_many_garbage_pages_without_delay_and_reports_when_it_falls_behind(int pages, bool isBehind)
     {
         AddGarbage(Key, pages);
 
@@ -96,7 +96,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Collector_is_behind_while_a_backup_retains_much_garbage()
+    public void Collector_reports_a_backlog_while_a_backup_prevents_the_deletion_of_many_pages()
     {
         AddGarbage(Key, 140_000);
         Write(Backups, [1]);
@@ -165,7 +165,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     }
 
     [Theory, InlineData(0, true), InlineData(2, true), InlineData(0, false), InlineData(1, false), InlineData(2, false)]
-    public void Collector_stops_after_a_read_that_fails_or_finds_a_backup(int index, bool findsBackup)
+    public void Collector_deletes_nothing_after_a_read_fails_or_reveals_a_running_backup(int index, bool findsBackup)
     {
         var (collector, reads) = (new PageCollector(Key, 1, Rules.Protocol), 0);
         var result = findsBackup ? OperationResult.Applied with { Value = [1] } : FailureResults.Cancelled;

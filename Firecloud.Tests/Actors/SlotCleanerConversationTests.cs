@@ -30,7 +30,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Cleaner_lists_the_slots_without_values_each_minute_only_on_the_first_responsive_member()
+    public void Cleaner_lists_the_commit_slot_keys_every_minute_and_only_on_the_first_responsive_member()
     {
         Time.Advance(TimeSpan.FromSeconds(60));
         SetReachable(1, 2, 3);
@@ -101,7 +101,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     private static RangeEntry Slot(int name, int sequence) =>
         new(TransactionKeys.ForSlot((UInt128)name), Make.Version(1, (ulong)sequence), ValueKind.String, null, 0, 0);
 
-    // A pass ends on another thread, so the timer of the next pass may not have been started yet.
+    // Advances the clock repeatedly, because the previous pass ends on another thread and may not have restarted the timer yet.
     private async Task<LocalRangeRequest> StartPassAsync()
     {
         await AwaitAssertAsync(

@@ -179,7 +179,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.advanced.frame-size = 1 KiB");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
-        // The reader buffers two pages of at most 160 of these keys.
+        // Write more keys than the reader buffers (two pages of at most 160 keys), so that the scan spans the change.
         for (var i = 0; i < 600; i++)
             await client.PutAsync($"k{i}", new byte[100]);
         var scan = new RangeScanReader(client);

@@ -132,7 +132,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public async Task Registration_fails_when_an_earlier_attempt_has_restored_its_entry()
+    public async Task Backup_registration_cannot_be_renewed_after_an_earlier_attempt_has_overwritten_it()
     {
         await using var registration = new BackupRegistration(Client, [0]);
         await registration.StartAsync(default);

@@ -104,7 +104,7 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
             await ExecuteAsync(node, ["EVAL", TakeJob, "5", .. Keys]);
     }
 
-    // A client cannot list pages, so the listing consists of the pages of all roots that the test has read.
+    // Records the pages of the key's current tree. The test must track them itself, because a client cannot list pages.
     private async Task AddSeenPagesAsync(string key)
     {
         if (await TreeSamples.GetRootAsync(_client, key) is not { } record)

@@ -13,7 +13,8 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class TreeBackupTests : IDisposable
 {
-    // With small pages, these trees fit into the root, are written under the lock, and need a registration.
+    // Each element count takes a different restore path: the tree fits into its root, its pages are written while the key is
+    // locked, or the restore must register itself to protect the pages from garbage collection.
     private static readonly int[] Counts = [2, 150, 2100];
 
     private static readonly BackupRecord[] Samples =
@@ -164,7 +165,7 @@ public sealed class TreeBackupTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_of_a_lost_source_replaces_only_the_trees_of_which_the_target_lacks_a_page()
+    public async Task Restoring_the_lost_source_cell_of_a_move_replaces_only_trees_with_missing_pages()
     {
         var settings = $"{SmallPages}\nfirecloud.advanced.coordinator.tombstone-purge-delay = 10 m";
         await using var cluster = await InProcessCluster.StartAsync([1], settings, spares: 7);

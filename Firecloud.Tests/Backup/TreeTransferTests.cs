@@ -30,7 +30,7 @@ public sealed class TreeTransferTests
     }
 
     [Fact]
-    public void Restore_without_a_registration_puts_all_pages_under_the_lock_and_the_tree_ID_of_each_attempt()
+    public void Unregistered_restore_locks_the_key_and_uses_a_new_tree_ID_in_each_attempt()
     {
         var (restore, lockCount, attempts) = (new TreeRestore(_store.Context, Key), 0, new Dictionary<UInt128, int>());
         _store.Intercept = (key, operation) =>
@@ -64,7 +64,7 @@ public sealed class TreeTransferTests
     }
 
     [Fact]
-    public void Scan_stops_at_a_page_that_a_forged_tree_repeats()
+    public void Scan_stops_when_a_forged_tree_references_the_same_page_twice()
     {
         var leaf = new TreeChild
         {

@@ -95,7 +95,7 @@ public sealed class BalancerTests
         _history.OnCompleted(Assert.Single(plan.Actions), reply: null);
         Assert.Empty(Plan(afterMs: MoveIntervalMs).Actions);
 
-        // A new balancer finds the spare in the goal of cell 0.
+        // A restarted balancer must see that the pending membership change of cell 0 already uses the spare.
         _history = new BalancerHistory(ReplaceAfterMs, MoveIntervalMs);
         _change = status => status.ScaleOut!.Cell == 0 ? status with { Goal = "c0:1=2, s:1=1, c0:3=1, c0:4=1" } : status;
         Assert.Empty(PlanAfterWaiting().Actions);

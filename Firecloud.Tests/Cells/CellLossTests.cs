@@ -175,7 +175,7 @@ public sealed class CellLossTests
     private static async Task<string?> ReadAsync(InProcessCluster cluster, int node, string key) =>
         (await UntilAsync(() => cluster.GetAsync(node, key), IsDone)).Value is { } value ? Encoding.UTF8.GetString(value) : null;
 
-    // The reason changes while the nodes connect, but no request may succeed meanwhile.
+    // Polls until the refusal has the given reason. Other reasons occur while the nodes connect, but no get may succeed.
     private static Task<OperationResult> UntilRefusedAsync(InProcessCluster cluster, int node, string key, string reason) =>
         UntilAsync(
             () => cluster.GetAsync(node, key),

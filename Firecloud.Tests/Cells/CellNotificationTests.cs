@@ -35,7 +35,7 @@ public sealed class CellNotificationTests
         await AssertOutageAsync(cluster, byCell[false].First(), byCell[true].First());
     }
 
-    // The source keeps more expired records than one scan returns.
+    // Checks expiration events while the source cell of the move holds more expired records than one scan returns.
     private static async Task AssertExpirationsAsync(InProcessCluster cluster, ShardMove move, string staying, string[] moving)
     {
         await using var writer = await cluster.ConnectAsync(1);

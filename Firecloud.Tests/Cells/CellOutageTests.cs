@@ -18,7 +18,7 @@ public sealed class CellOutageTests
         var settings = $"{TestCells.FastMoves}\nfirecloud.resp.listen = \"127.0.0.1:0\"";
         await using var cluster = await InProcessCluster.StartAsync(settings: settings, spares: 4);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        // The client pools these slots before half of them move.
+        // These transactions fill the client's pool of commit slots. Half of those slots then move to the new cell.
         await Task.WhenAll(Keys[..16].Select(key => WriteAsync(client, key, $"{{{key}}}other")));
         await cluster.AddCellAsync(1);
         await cluster.BalanceAsync();

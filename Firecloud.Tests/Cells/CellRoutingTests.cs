@@ -120,7 +120,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Requests_for_an_unreachable_cell_leave_the_window_to_other_cells_and_are_refused()
+    public void Requests_for_an_unreachable_cell_are_refused_and_do_not_block_requests_for_other_cells()
     {
         _links.OnHomePlacement(new Placement(0, CreateSealedMap()));
         PendingCall[] calls = [.. Enumerable.Range(0, 50).Select(_ => Submit(MovedKey))];

@@ -38,7 +38,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void Coverage_delays_the_full_read_after_the_first_seal_until_both_cells_have_confirmed_it()
+    public void WatchCoverage_delays_its_full_read_until_both_cells_have_confirmed_the_start_of_the_first_move()
     {
         var coverage = StartWatch(map: null);
         coverage.OnResponse(0, Fingerprint(Sealed, 0), hasGap: false);

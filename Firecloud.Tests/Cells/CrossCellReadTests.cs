@@ -67,7 +67,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         var keys = CreateKeys(1200);
         await using var cluster = await InProcessCluster.StartAsync(settings: Resp + TestCells.FastMoves, spares: 4);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
-        // A backup buffers fewer values of this size, so it must continue in the new epoch.
+        // The backup cannot buffer all of these values, so it must read the rest after the cluster has grown.
         await PutAsync(cluster, keys, new string('v', 500));
         var growth = new OnFirstReport(async () =>
         {

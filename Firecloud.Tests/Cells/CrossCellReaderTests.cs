@@ -134,7 +134,11 @@ public sealed class CrossCellReaderTests
     [InlineData(1, 0, true)]
     [InlineData(2, 1, false)] // Only the target reports the shard.
     [InlineData(2, 1, true)]
-    public void Read_misses_keys_only_when_one_cell_of_a_move_may_cover_a_shard(int source, int target, bool isBroken)
+    public void Read_misses_keys_only_if_the_check_that_both_cells_agree_on_a_move_is_disabled(
+        int source,
+        int target,
+        bool isBroken
+    )
     {
         _rules.AcceptsAnyRole = isBroken;
         Arrange(source, target);
@@ -166,7 +170,7 @@ public sealed class CrossCellReaderTests
     [InlineData(2u, 2u, true)]
     [InlineData(2u, 4u, false)]
     [InlineData(4u, 2u, false)]
-    public void Coverage_requires_the_same_move_in_both_cells(uint imported, uint exported, bool isCovered)
+    public void Moving_shard_counts_as_read_only_if_both_cells_report_the_same_move(uint imported, uint exported, bool isCovered)
     {
         ShardClaim[] claims = [new(0, ShardRole.Importing, imported), new(0, ShardRole.Exporting, exported)];
 
@@ -174,7 +178,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Fact]
-    public void Read_includes_the_target_when_the_seal_interrupts_a_read_without_a_map()
+    public void Read_includes_the_target_cell_when_the_first_shard_move_starts_during_the_read()
     {
         Start(All);
         _readers[0].PageRequests.Clear();
@@ -214,7 +218,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Fact]
-    public void Read_ends_with_the_shortest_response_and_bounds_its_size_when_the_values_are_large()
+    public void Read_returns_all_keys_in_pages_of_bounded_size_when_the_values_are_large()
     {
         Arrange(2, 2, new string('v', 10_000));
 

@@ -21,7 +21,10 @@ public sealed class GroupsAcrossCellsTests
     }
 
     [Theory, InlineData(-1, 6), InlineData(0, 4), InlineData(1, 4)]
-    public void Group_needs_few_rounds_for_500_commands_and_refuses_only_those_of_a_failed_cell(int failedCell, int maxRounds)
+    public void Command_group_needs_few_rounds_for_500_commands_and_refuses_only_those_of_a_failed_cell(
+        int failedCell,
+        int maxRounds
+    )
     {
         var pipeline = new TestPipeline([.. Enumerable.Range(0, 500).Select(StoreFixture.KeyOf)]);
         var (group, rounds) = (_queue.Add(pipeline)!, 0);

@@ -95,7 +95,7 @@ public sealed class IngestTests
     }
 
     [Fact]
-    public void Ballot_of_an_ingested_record_names_no_owner()
+    public void Ballot_of_a_record_copied_from_another_cell_does_not_determine_the_shard_owner()
     {
         var target = Sealed.ToRecord(1, MoveEpoch).Configuration;
         var ballot = Rules.Protocol.Moves.AdoptIngested(Value, MoveEpoch).Version.Ballot;
@@ -153,7 +153,7 @@ public sealed class IngestTests
 
     [Theory]
     [InlineData("epoch"), InlineData("incarnation"), InlineData("votes"), InlineData("nonce")]
-    public void Source_finishes_only_when_a_counted_quorum_of_one_epoch_has_acknowledged(string difference)
+    public void Source_cell_finishes_copying_only_after_a_quorum_has_sent_consistent_acknowledgements(string difference)
     {
         StoreFixture.Put(_store, MovedKey, Value);
         var copy = StartSource(new Placement(0, Sealed));
@@ -211,7 +211,7 @@ public sealed class IngestTests
     }
 
     [Fact]
-    public void Source_keeps_its_unsettled_votes_until_the_release()
+    public void Source_cell_keeps_its_previous_vote_weights_until_it_releases_the_moved_shards()
     {
         var record = Sealed.ToRecord(0, MoveEpoch) with { Unsettled = [new Votes([1, 1, 1, 1])] };
         var reconfigurator = new Reconfigurator(0, record, new Random(1)) { MinMoveDurationMs = 5000 };

@@ -72,7 +72,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Importing_shard_redirects_a_quorum_read_without_a_record_and_writes_nothing_blindly()
+    public void Importing_shard_redirects_a_quorum_read_of_a_missing_key_and_reads_before_it_writes()
     {
         _target.Submit(1, Operation.Get, MovedKey);
         _target.DeliverAll();
@@ -180,7 +180,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Commit_of_a_lock_from_before_the_seal_waits_for_a_quorum_with_the_lock_and_is_logged_for_watches()
+    public void Commit_of_a_key_locked_before_its_move_waits_until_a_quorum_has_the_lock_and_is_logged_for_watches()
     {
         var held = new TransactionLock(new(1, 1), Stored.Version, 1, 250) { Version = CreateVersion(epoch: 2) };
         var locked = Stored.Apply(held.Version, Make.Id(8), Decision.NoChange(Outcome.Applied), held);

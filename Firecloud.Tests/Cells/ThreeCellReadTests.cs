@@ -164,7 +164,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         return FindKeys(responses);
     }
 
-    // A gap may replace a notification, so each key is written until the channel has reported it.
+    // Writes each key until the channel reports it, because the channel may report missed changes instead of a single write.
     private async Task AssertReportedAsync(Func<Task<string?>> readAsync)
     {
         foreach (var key in Enumerable.Range(0, 3).Select(cell => FindKey('c', cell)))

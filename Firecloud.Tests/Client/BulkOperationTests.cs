@@ -103,7 +103,7 @@ public sealed class BulkOperationTests
     }
 
     [Fact]
-    public async Task RestoreTarget_refuses_a_gap_that_no_interruption_can_leave()
+    public async Task RestoreTarget_refuses_to_resume_if_an_interrupted_restore_cannot_explain_a_missing_key()
     {
         Assert.Equal(0, await CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight));
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight + 1));

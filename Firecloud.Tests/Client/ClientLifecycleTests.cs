@@ -106,7 +106,7 @@ public sealed class ClientLifecycleTests
         await cluster.CrashAsync(0);
         foreach (var disconnected in new[] { client, unanswered, unresolvable })
         {
-            // An operation that waits ends with the reason TimedOut instead.
+            // The reason Unavailable proves that the client did not wait, because waiting would end with TimedOut.
             await GetUntilAsync(disconnected, result => result is Refused<Entry?> { Reason: RefusalReason.Unavailable });
             var put = disconnected.WithTimeout(TimeSpan.FromMinutes(1)).PutAsync("k", "v");
             Assert.Contains(

@@ -95,7 +95,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Writes_skip_the_owner_until_the_key_is_no_longer_a_tree()
+    public async Task Client_stops_sending_hash_edits_directly_to_the_owner_while_the_hash_is_stored_as_a_tree()
     {
         var store = await CreateStoreAsync();
         await store.Client.HashIncrementAsync(_key, "n");
@@ -168,7 +168,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Throttled_write_waits_for_its_finish_and_is_done_even_if_it_is_cancelled()
+    public async Task Throttled_write_waits_after_its_commit_and_succeeds_even_if_it_is_then_cancelled()
     {
         var store = await CreateStoreAsync();
         using var cancellation = new CancellationTokenSource();

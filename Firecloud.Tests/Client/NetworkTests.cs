@@ -103,7 +103,7 @@ public sealed class NetworkTests
         await cluster.UntilAsync(0, status => status.Counters["badFrames"] == requests.Length);
         Assert.IsType<StatusReply>(await ForwardAsync(statusRequest));
 
-        // While the member's response is delayed, further status requests share it.
+        // Delay the member's response, so that the concurrent status requests share one forwarded request.
         await cluster.SetLinkFaultAsync(1, 0, new LinkFault { Delay = TimeSpan.FromMilliseconds(200) });
         var replies = await Task.WhenAll(Enumerable.Range(0, 16).Select(_ => ForwardAsync(statusRequest)));
         Assert.InRange(replies.Cast<StatusReply>().DistinctBy(reply => Encoding.UTF8.GetString(reply.Json)).Count(), 1, 2);

@@ -171,7 +171,8 @@ public sealed class RequestCountTests
         return results;
     }
 
-    // The server merges the commands for each key. The sum of the last increments overflows, so it resends them individually.
+    // The server merges the commands for each key. The merged increments at the end overflow, so the server resends them
+    // individually.
     private static async Task RunRespAsync(InProcessCluster cluster, ExpectedCounts expected)
     {
         await using var client = await cluster.ConnectAsync(node: 2);

@@ -98,7 +98,7 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Large_removal_is_refused_early_unless_it_keeps_few_members(bool isDescending)
+    public void Removal_above_the_element_limit_is_refused_early_unless_few_members_remain(bool isDescending)
     {
         var store = new GroupHarness(SmallValueBytes);
         foreach (var chunk in Enumerable.Range(0, 17_000).Chunk(1000))
@@ -119,7 +119,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Command_may_change_more_roots_than_fit_into_a_commit()
+    public void Command_succeeds_when_its_changed_collections_together_exceed_the_commit_size_limit()
     {
         var store = new GroupHarness(1 << 20);
         (Key, Operation)[] pushes = [.. Enumerable.Range(0, 500).Select(i => (new Key($"{i}"), (Operation)Push(10, 1000)))];
@@ -127,7 +127,11 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(1, 513, "limit is 512"), InlineData(2000, 500, "limit is 524288")]
-    public void Command_above_a_limit_is_refused_alone(int count, int bytes, string message)
+    public void Command_that_exceeds_a_limit_is_refused_without_affecting_the_rest_of_its_group(
+        int count,
+        int bytes,
+        string message
+    )
     {
         var store = new GroupHarness(SmallValueBytes);
         var results = store.Run(Push(1, 1), Push(count, bytes), Push(1, SmallValueBytes));

@@ -30,7 +30,7 @@ public sealed class StableSurfaceTests
     public void Version_in_a_file_matches_the_build(string file, string pattern = @"Include=""Firecloud\S+ Version=""([^""]+)") =>
         Assert.Equal(NodeContext.ProgramVersion, Assert.Single(Find(Read(file), pattern, "$1").Distinct()));
 
-    // Other tests ensure that these pages match the code.
+    // Reads the names from the documentation. Other tests ensure that those pages match the code.
     private static List<string> GetCurrentNames()
     {
         List<string> names =

@@ -57,7 +57,7 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
         await _first.Cache.RemoveByTagAsync(tag);
         var writes = _second.Writes;
         await _second.DeliverAsync(TagKey + tag);
-        // Writing the tag again would notify all instances again, without end.
+        // The notified instance must not write the tag, or the instances would notify each other endlessly.
         Assert.Equal(writes, _second.Writes);
         Assert.Equal("new", await _second.GetAsync("new"));
         Assert.Equal(tag == "*" ? "new" : "kept", await _second.GetAsync("new", "untagged"));

@@ -87,7 +87,7 @@ public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetim
         );
         var holder = await starts.Reader.ReadAsync().AsTask().WaitAsync(Limit);
 
-        // The holder loses the store first, so that it cannot release its lease.
+        // Disconnect the lease holder from Firecloud before stopping it, so that it cannot release its lease.
         var elapsed = Stopwatch.StartNew();
         if (isEmbedded)
             await UdpTransport.Manage(holder.GetFirecloudNode().System, new Crash());

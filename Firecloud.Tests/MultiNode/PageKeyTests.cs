@@ -80,7 +80,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public void Owner_delays_only_the_finish_of_a_tree_and_only_while_garbage_collection_is_behind(bool isBehind)
+    public void Owner_throttles_only_tree_commits_and_only_while_garbage_collection_is_behind(bool isBehind)
     {
         var context = new OwnerHarness().Proposer.Context;
         for (var nowMs = 0; nowMs < 6000; nowMs++)

@@ -132,7 +132,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Stale_incarnation_cannot_write_after_a_rejection_has_aligned_its_sequence_number()
+    public async Task Stale_actor_cannot_write_after_a_rejected_event_has_advanced_its_sequence_number()
     {
         await _first.StoreAsync(_id, 1, ["a"]);
         await _second.StoreAsync(_id, 2, ["b"]);
@@ -142,7 +142,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Stale_incarnation_cannot_write_after_a_failure_has_aligned_its_sequence_number()
+    public async Task Stale_actor_cannot_write_after_a_failed_write_has_advanced_its_sequence_number()
     {
         await _first.StoreAsync(_id, 1, ["a"]);
         await _second.StoreAsync(_id, 2, ["b"]);

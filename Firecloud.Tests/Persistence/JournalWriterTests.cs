@@ -32,7 +32,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     public async Task DisposeAsync() => await _cluster.DisposeAsync();
 
     [Fact]
-    public async Task Group_commits_in_one_transaction_without_its_stale_write()
+    public async Task Writer_omits_a_stale_write_and_commits_the_rest_of_the_batch_in_one_transaction()
     {
         await AppendAsync(_rival, "bad", 1, "rival");
         await Assert.ThrowsAsync<JournalConflictException>(AppendGroupAsync);
@@ -41,7 +41,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Writes_after_a_large_group_wait_for_each_other_until_a_timeout()
+    public async Task Writer_waits_a_limited_time_to_batch_further_writes_after_a_large_batch()
     {
         var (gate, time) = (new TaskCompletionSource(), new FakeTimeProvider());
         var client = Intercept(async body =>
@@ -66,7 +66,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Corrupt_head_fails_only_its_own_write()
+    public async Task Corrupt_head_record_of_one_entity_does_not_fail_the_writes_of_other_entities()
     {
         await _client.PutAsync(Settings.Keys.Head("bad"), "corrupt");
         await Assert.ThrowsAsync<InvalidDataException>(AppendGroupAsync);
@@ -74,7 +74,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Unreachable_entity_joins_no_group_after_a_failure()
+    public async Task Writer_excludes_an_unreachable_entity_from_batches_after_its_write_has_failed()
     {
         var outage = new FirecloudRefusedException(RefusalReason.NoQuorum, "The cell is unavailable.");
         var client = Intercept(body => _transactions == 1 ? throw outage : _client.TransactAsync(body));
@@ -130,14 +130,14 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Unknown_write_succeeds_once_if_a_rival_has_continued_after_it()
+    public async Task Write_with_an_unknown_outcome_succeeds_once_if_another_writer_has_appended_after_it()
     {
         await AppendWithUnknownOutcomeAsync(applied: true, () => AppendAsync(_rival, "a", 2, "rival"));
         Assert.Equal("1:own 2:rival", await ReadTagAsync());
     }
 
     [Fact]
-    public async Task Unknown_write_fails_if_a_rival_has_taken_its_sequence_number()
+    public async Task Write_with_an_unknown_outcome_fails_if_another_writer_has_taken_its_sequence_number()
     {
         await Assert.ThrowsAsync<JournalConflictException>(() =>
             AppendWithUnknownOutcomeAsync(applied: false, () => AppendAsync(_rival, "a", 1, "rival"))
@@ -146,7 +146,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Unknown_write_stays_unknown_if_its_event_was_deleted()
+    public async Task Write_outcome_stays_unknown_if_the_event_was_deleted()
     {
         await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => AppendWithUnknownOutcomeAsync(true, DeleteAsync));
 
@@ -158,7 +158,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Unknown_write_stays_unknown_if_its_retry_is_refused()
+    public async Task Write_outcome_stays_unknown_if_the_retry_is_refused()
     {
         var client = Intercept(_ =>
             throw (

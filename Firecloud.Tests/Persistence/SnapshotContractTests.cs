@@ -186,7 +186,6 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
         }
     }
 
-    // A backup needs these reads only for a transaction that commits while the backup is stopping, which load rarely produces.
     private static DateTime Time(int ticks) => DateTime.UnixEpoch.AddTicks(ticks);
 
     private static async Task AssertCompleteAsync(EntitySnapshots snapshots) =>
@@ -199,7 +198,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
             _id = Guid.NewGuid().ToString();
             var (other, calls) = (Open(_client), 0);
             await other.SaveAsync(1, Time(1), Old, ValueBytes);
-            // The loads skip this snapshot because of its time, so that their range read has two pages.
+            // Add a snapshot that is too recent for the load criteria, so that each load must read a second page.
             await other.SaveAsync(2, Time(2), default, ValueBytes);
             var client = InterceptedClient.Wrap(_client, () => calls++ == step ? interruption(other) : Task.CompletedTask);
             var failure = await Record.ExceptionAsync(() => operation(Open(client)));

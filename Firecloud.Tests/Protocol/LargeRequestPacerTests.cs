@@ -44,7 +44,7 @@ public class LargeRequestPacerTests
     }
 
     [Fact]
-    public void Pacer_follows_the_report_of_another_member_until_it_expires()
+    public void Pacer_throttles_large_requests_until_the_activity_report_of_another_member_expires()
     {
         var other = new LargeRequestPacer { NowMs = 500 };
         other.OnStarted(_light, Small);

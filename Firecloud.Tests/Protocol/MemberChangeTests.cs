@@ -57,7 +57,7 @@ public class MemberChangeTests
     }
 
     [Fact]
-    public void Reply_is_retryable_only_when_a_valid_change_lost_against_another_update()
+    public void Reply_is_retryable_only_when_a_valid_change_conflicted_with_a_concurrent_update()
     {
         Assert.True(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: false).IsRetryable);
         Assert.False(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: null).IsRetryable);

@@ -146,7 +146,10 @@ public sealed class OwnerLockTests
     }
 
     [Theory, InlineData(249, 0), InlineData(250, 1)]
-    public void Owner_resolves_only_an_overdue_lock_when_requests_for_another_key_fill_the_table(int ageMs, int resolved)
+    public void Owner_resolves_a_lock_only_if_it_is_overdue_when_requests_for_another_key_fill_the_wait_table(
+        int ageMs,
+        int resolved
+    )
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
         var other = new Key("other");
@@ -300,7 +303,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Owner_supersedes_a_reported_lock_that_it_has_never_seen()
+    public void New_owner_clears_a_transaction_lock_that_only_one_replica_has_stored()
     {
         _owner.Run(1, Make.Put("v"));
         _owner.Submit(2, Lock(Holder));

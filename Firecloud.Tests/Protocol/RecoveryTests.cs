@@ -192,8 +192,8 @@ public class RecoveryTests
         Assert.Equal(KeyCount - recovery.RecordsCopied, recovery.Stream.RemainingRecords);
     }
 
-    // Member 2 responds late and reveals that unfinished recoveries have used numbers up to 2. A later recovery could reuse a
-    // number that no quorum has registered.
+    // Member 2 responds late and reveals that unfinished recoveries have used incarnation numbers up to 2. The recovery must
+    // register its new number with a quorum, or a later recovery could reuse that number.
     [Fact]
     public void Recovery_registers_its_final_incarnation_with_a_quorum()
     {
@@ -244,7 +244,7 @@ public class RecoveryTests
         _group.Observed.ForceRecovery();
         _group.Unresponsive = [0, 1, 2];
         _group.RunUntil(() => recovery.IsDone, timeoutMs: 3000);
-        // The unresponsive members may know any incarnation of the current epoch.
+        // The recovery must skip all incarnation numbers of this epoch, because the unresponsive members may know any of them.
         Assert.InRange(recovery.Incarnation, CrashVector.NextIncarnation(0, Configuration.FirstEpoch + 1), long.MaxValue);
     }
 

@@ -33,7 +33,7 @@ public class RefreshScannerTests
     }
 
     [Fact]
-    public void Keys_that_stay_due_are_repeated_slowly_and_do_not_hide_later_keys()
+    public void Scanner_reports_undeleted_expired_keys_at_a_low_rate_and_still_finds_newly_expired_keys()
     {
         Store("blocked", 500, [1], 1);
         _scanner.TickAndRespond();
@@ -83,7 +83,7 @@ public class RefreshScannerTests
     }
 
     [Theory, InlineData(RefreshScanner.MaxKeyBytes / 4, 1), InlineData(1, RefreshScanner.MaxValueBytes / 4)]
-    public void Keys_that_are_too_old_are_reported_in_one_limited_batch_at_a_time(int keyBytes, int valueBytes)
+    public void Scanner_reports_keys_older_than_the_purge_watermark_in_one_limited_batch_at_a_time(int keyBytes, int valueBytes)
     {
         for (var i = 0; i < 6; i++)
             _scanner.TooOldKeys.Enqueue((new Key(new string('k', keyBytes)), valueBytes));

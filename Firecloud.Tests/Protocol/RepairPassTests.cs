@@ -19,7 +19,7 @@ public class RepairPassTests
     [InlineData(0, 5)] // Every fifth key is overwritten.
     [InlineData(KeyCount, 1)] // New keys follow the existing ones.
     [InlineData(-1000, 1)] // New keys precede the existing ones.
-    public void Pass_stores_decided_values_as_accepted_even_below_the_purge_watermark(int first, int stride)
+    public void Repair_pass_stores_decided_values_as_accepted_even_below_the_purge_watermark(int first, int stride)
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 1000).Select(i => first + i * stride), sequence: 2);
         for (var shard = 0; shard < Shards; shard++)
@@ -32,7 +32,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Pass_does_not_transfer_the_intervals_that_the_replica_already_has()
+    public void Repair_pass_does_not_transfer_the_intervals_that_the_replica_already_has()
     {
         _group.Put([0, 1, 2], Enumerable.Range(-500, 500));
         RunPass();
@@ -40,7 +40,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Pass_does_not_restore_a_value_that_is_deleted_and_purged_while_its_page_is_in_flight()
+    public void Repair_pass_does_not_restore_a_value_that_is_deleted_and_purged_while_its_page_is_in_flight()
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 1000), sequence: 2);
         _group.RunUntil(() => _group.Pages.Exists(page => page.From != 3));
@@ -51,7 +51,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Pass_stores_an_undecided_value_as_unaccepted_and_only_above_the_purge_watermark()
+    public void Repair_pass_stores_an_undecided_value_as_unaccepted_and_only_above_the_purge_watermark()
     {
         _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
         _group.Put([1], [1], sequence: 2);
@@ -62,7 +62,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Pass_waits_for_the_owner_to_rewrite_the_keys_that_are_too_old()
+    public void Repair_pass_waits_for_the_owner_to_rewrite_keys_that_are_older_than_the_purge_watermark()
     {
         _group.Put([1, 2], Enumerable.Range(-2000, 2000));
         _group.Unresponsive = [0];
@@ -74,7 +74,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Small_difference_is_repaired_without_a_pass()
+    public void Small_difference_is_repaired_without_a_full_repair_pass()
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 20), sequence: 2);
         _group.RunUntil(() => AntiEntropy.CopiedRecords == 20);
@@ -82,7 +82,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Writes_in_flight_cause_no_pass()
+    public void Writes_in_flight_do_not_trigger_a_repair_pass()
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 1000), sequence: 2);
         _group.RunUntil(() => AntiEntropy.MissingRecords > 0);
@@ -92,7 +92,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Replica_that_is_ahead_of_the_others_starts_no_pass()
+    public void Replica_that_is_ahead_of_the_others_starts_no_repair_pass()
     {
         _group.Put([0, 3], Enumerable.Range(0, 1000), sequence: 2);
         _group.RunFor(5000);

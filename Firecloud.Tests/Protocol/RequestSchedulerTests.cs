@@ -64,7 +64,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Request_keeps_its_charge_when_the_large_request_before_it_has_waited_and_ended()
+    public void Queued_append_is_still_charged_for_a_large_value_after_the_request_that_created_it_has_ended()
     {
         var running = Call("other", SetRange(10_000));
         Assert.True(_scheduler.TryStart(running));
@@ -92,7 +92,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Request_that_cannot_wait_overdraws_its_reserve_once_and_within_a_total_limit()
+    public void Request_that_cannot_wait_may_exceed_the_reserve_once_per_principal_and_within_a_total_limit()
     {
         Assert.True(_scheduler.TryStart(Call("full", SetRange(10_000))));
         var first = Call("a", SetRange(10_000), "a");
@@ -116,7 +116,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Release_frees_the_growth_of_an_append_whose_operation_was_dropped()
+    public void Release_frees_the_bytes_reserved_for_an_append_even_if_the_request_no_longer_holds_the_operation()
     {
         var scheduler = new RequestScheduler<ForwardedRequest>(windowBytes: 10_000, reserveBytes: 600, _sizes);
         var request = new ForwardedRequest(Flow.Local, Make.Key) { Operation = Append(10) };

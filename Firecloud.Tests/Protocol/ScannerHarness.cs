@@ -35,7 +35,7 @@ internal sealed class ScannerHarness
         return _sent;
     }
 
-    /// <summary>Returns all requests until the scans rest, if the owner can change none of the keys.</summary>
+    /// <summary>Responds to each request without changing a key until the scanner pauses, and returns the requests.</summary>
     public List<RefreshRequest> TickAndRespond(int afterMs = RefreshScanner.RestMs)
     {
         var requests = Tick(afterMs);

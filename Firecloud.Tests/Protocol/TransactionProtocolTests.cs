@@ -51,7 +51,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Owner_resolves_a_lock_that_no_request_meets_when_a_replica_reports_it(bool hasCommitted)
+    public void Owner_resolves_an_abandoned_lock_on_an_idle_key_when_a_replica_reports_the_lock(bool hasCommitted)
     {
         RunUntilClientStops(hasCommitted);
         var scanner = new ScannerHarness(_cluster.Stores[0], _cluster.Nodes[0].Proposer.Context.Configuration)
@@ -228,7 +228,7 @@ public sealed class TransactionProtocolTests
         Assert.NotEqual(0, Counters.Sum(counters => counters.LockWaits));
 
         _cluster.RunUntil(_cluster.NowMs + 2000);
-        // The lock of each key can have the longest timeout, so they must not all count against one transaction.
+        // Resolve the leftover locks with one get per key, because a single transaction could time out waiting for all of them.
         Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Operation.Get).Kind));
 
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new"))?.Kind);

@@ -16,7 +16,7 @@ public sealed class CollectionRoutingTests
     [Theory]
     [InlineData("write")]
     [InlineData("write/unordered")]
-    public async Task Direct_operation_that_meets_a_tree_runs_once_and_before_the_later_commands(string rights)
+    public async Task Command_that_unexpectedly_finds_a_large_collection_runs_once_and_before_later_commands(string rights)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {ScriptServerFixture.Hash} {rights}\"]",
@@ -121,7 +121,7 @@ public sealed class CollectionRoutingTests
         foreach (var hot in new[] { cluster.Resp(1).HotCollections, cluster.Resp(2).HotCollections })
         {
             await RespMemoryTests.WaitUntilAsync(() => hot.Contains(flat), "the key is hot");
-            // Edits that never end keep the key hot, however the clients are scheduled.
+            // Begin edits that never end, so that the key counts as contended regardless of how the clients are scheduled.
             for (var i = 0; i < 4; i++)
                 hot.BeginEdit(flat);
         }

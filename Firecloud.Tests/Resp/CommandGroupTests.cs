@@ -204,7 +204,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 1 s", [1, 1, 1]);
         await using var client = await cluster.ConnectAsync(node: 1);
-        // The write is refused instead if the node detects the partition first.
+        // Repeat until the outcome is unknown, because the node refuses the write if it detects the partition first.
         do
         {
             await cluster.PartitionAsync([1], [0, 2], heal: true);

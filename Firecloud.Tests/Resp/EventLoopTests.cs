@@ -131,7 +131,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
     }
 
     [LinuxFact]
-    public async Task Server_leaves_the_loop_for_an_expensive_command_behind_a_small_one_and_for_the_cleanup_of_a_connection()
+    public async Task Server_runs_expensive_pipelined_commands_and_connection_cleanup_outside_the_event_loop()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         var (server, transport) = (cluster.Resp(0), new RecordingTransport(_connection));

@@ -217,7 +217,7 @@ public sealed class MultiKeyTransactionTests
         browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         await using var client = await cluster.ConnectAsync();
 
-        // A transaction creates a commit slot before it locks a key, and the key counter includes the slots.
+        // The record count reveals whether keys were locked, because a transaction stores a commit slot before it locks a key.
         await client.ExecuteAsync("AUTH", "reader", "sesame");
         Assert.Equal(1, await CountRecordsAfterConflictsAsync(MGetAsync));
         Assert.Equal(1, await CountRecordsAfterConflictsAsync(PostAsync));

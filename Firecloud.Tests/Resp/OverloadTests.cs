@@ -4,7 +4,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>Tests that overload slows or refuses its cause, never ends as unknown, and leaves other users served.</summary>
+/// <summary>
+/// Tests that a user who overloads a node gets delays or refusals, but no unknown outcomes, and that other users are still
+/// served.
+/// </summary>
 [Collection(nameof(RangeServers))]
 public sealed class OverloadTests(RangeServerFixture fixture)
 {

@@ -258,7 +258,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         outsider.Send(actor, new Frame(new Codec(3, 1).Encode(new PublishBatch(1, new("app", 1, 1), 0, []))));
         outsider.Send(actor, new Frame(new byte[1]));
         await UdpSystem.Until(() => Cluster.Node(0).Counters.BadFrames > badFrames, "the actor has handled both frames");
-        // A member would have received a rejection with the boot ID that it needs to deliver messages.
+        // The marker must arrive first. A response from the node would reveal the boot ID that is needed to deliver messages.
         outsider.Receiver.Tell("nothing else");
         Assert.Equal("nothing else", await outsider.ReceiveAsync(UdpSystem.Timeout));
     }

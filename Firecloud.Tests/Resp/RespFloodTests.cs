@@ -16,7 +16,11 @@ public sealed class RespFloodTests
     [InlineData("SET k v\r\n", 4000, "+OK")]
     [InlineData("MULTI\r\nGET k\r\nDISCARD\r\n", 400, "+OK")]
     [InlineData("\r\n", 150_000, ":0")]
-    public async Task Server_makes_a_flood_of_cheap_commands_wait_for_its_turn(string commands, int count, string firstResponse)
+    public async Task Server_makes_a_flood_of_cheap_commands_wait_in_the_work_queue(
+        string commands,
+        int count,
+        string firstResponse
+    )
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
@@ -38,7 +42,7 @@ public sealed class RespFloodTests
     }
 
     [Fact]
-    public async Task Server_runs_pipelines_of_store_operations_without_a_turn()
+    public async Task Server_runs_pipelines_of_store_operations_while_the_work_queue_is_blocked()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
@@ -53,7 +57,7 @@ public sealed class RespFloodTests
     }
 
     [Fact]
-    public async Task Server_encodes_a_large_push_message_in_a_turn_of_the_watcher()
+    public async Task Server_encodes_a_large_push_message_in_the_work_queue_on_behalf_of_the_watcher()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var watcher = await cluster.ConnectAsync();

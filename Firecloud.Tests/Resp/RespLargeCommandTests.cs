@@ -86,7 +86,7 @@ public sealed class RespLargeCommandTests
     }
 
     [Fact]
-    public void ClientAccount_passes_the_time_of_an_inline_step_to_the_next_connection_of_the_user()
+    public void ClientAccount_carries_used_processor_time_over_to_the_next_connection_of_the_user()
     {
         using var work = new FairWorkQueue();
         var budget = new ClientBudget(work, new MemoryLimit(0), null!, TimeSpan.Zero, TimeProvider.System);

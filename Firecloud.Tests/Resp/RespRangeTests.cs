@@ -180,7 +180,7 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
     [InlineData(3, true)]
     public async Task SCAN_with_a_prefix_returns_each_key_once_and_in_order(int nodes, bool deletesKeys)
     {
-        // Each case has its own keys, so that no node has cached their anchors.
+        // Each case has its own keys, so that no node has cached a cursor position from another case.
         var prefix = $"{nodes}{deletesKeys}";
         string[] expected = [.. Numbered.Select(key => prefix + key)];
         await using var client = await fixture.ResetAsync([.. expected, "0", "z"]);
@@ -199,7 +199,7 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task SCAN_skips_no_key_when_its_anchor_was_deleted()
+    public async Task SCAN_skips_no_key_when_the_key_at_its_cursor_was_deleted()
     {
         await using var client = await fixture.ResetAsync([.. Numbered, "z"]);
         var cursor = ParsePage(await RunAsync(client, "SCAN 0 MATCH p:* COUNT 5")).Cursor;
@@ -212,7 +212,7 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task SCAN_ignores_a_cached_anchor_that_the_user_or_the_prefix_excludes()
+    public async Task SCAN_ignores_a_cached_cursor_key_outside_the_rights_of_the_user_or_the_prefix()
     {
         await using var client = await fixture.ResetAsync("u:a:1", "u:b:1", "u:b:2");
         var cursor = ParsePage(await RunAsync(client, "SCAN 0 MATCH u:b* COUNT 1")).Cursor;

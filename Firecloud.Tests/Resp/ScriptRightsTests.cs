@@ -108,7 +108,7 @@ public sealed class ScriptRightsTests(ScriptServerFixture fixture)
         }
         Assert.Equal(":7", await sameUser.ExecuteAsync("EVALSHA", hash, "0"));
 
-        // A full cache is emptied.
+        // Overflow the script cache, which makes the node clear it.
         for (var i = 0; i < 70; i++)
             await loader.ExecuteAsync("SCRIPT", "LOAD", $"--{i}{new string(' ', 65_000)}");
         Assert.Matches("^-NOSCRIPT ", await sameUser.ExecuteAsync("EVALSHA", hash, "0"));

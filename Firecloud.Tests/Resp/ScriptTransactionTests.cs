@@ -85,7 +85,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task Pipelined_script_is_undone_alone_when_it_is_stopped()
+    public async Task Stopped_script_is_rolled_back_without_affecting_the_rest_of_its_pipeline()
     {
         const string Append = "local n = redis.call('APPEND', KEYS[1], ARGV[1]) while ARGV[1] == 'x' do end return n";
         await using var client = await fixture.ConnectAsync();

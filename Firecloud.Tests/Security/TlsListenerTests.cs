@@ -102,7 +102,7 @@ public sealed class TlsListenerTests
     {
         var pipe = new Pipe();
         var transport = new HandshakeTransport(new DuplexPipe(pipe.Reader, pipe.Writer));
-        // A turn that is granted before the reader awaits it does not switch threads.
+        // Repeat the read, because it stays on the calling thread if its wait for the handshake thread completes synchronously.
         var threads = new List<string?>();
         while (threads.Count < 10_000 && !threads.Contains(HandshakeTransport.ThreadName))
             threads.Add(await Task.Run(ReadAsync));

@@ -31,7 +31,7 @@ public sealed class BacklogIndexTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_reads_the_deleted_rows_behind_a_key_that_stays_due_only_once()
+    public async Task Store_does_not_rescan_the_expiry_index_while_an_expired_key_remains_undeleted()
     {
         var store = _fixture.Open();
         var blocked = Put(store, 0, expiresAt: 1);

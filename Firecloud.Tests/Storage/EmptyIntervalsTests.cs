@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Storage;
 public sealed class EmptyIntervalsTests
 {
     [Fact]
-    public void Read_starts_at_the_first_record_of_the_previous_read()
+    public void Read_skips_the_interval_that_the_previous_read_found_empty()
     {
         var (intervals, starts) = (new EmptyIntervals(TimeSpan.Zero), new List<string>());
         foreach (var head in new[] { "q3", "q5", "q7" })

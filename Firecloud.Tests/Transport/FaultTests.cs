@@ -132,7 +132,7 @@ public class FaultTests(ITestOutputHelper output)
         await client.AskUntilResponse(member);
         await client.AskUntilResponse(standalone);
 
-        // The standalone system is the clock, so that a slow machine delays both counters.
+        // Compare with the standalone system's keep-alives instead of elapsed time, because a slow machine delays both systems.
         await UdpSystem.Until(() => MeasureRatio() < 0.5, "the member sends fewer keep-alives");
 
         var events = member.Subscribe(typeof(PeerUnreachable));

@@ -43,7 +43,7 @@ public sealed class HttpConnectionsTests
     }
 
     [Fact]
-    public void Full_server_evicts_unauthenticated_connections_before_those_of_a_larger_user()
+    public void Full_server_evicts_unauthenticated_connections_first_even_if_a_user_has_more_connections()
     {
         _ = Enumerable.Range(0, 200).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
         var sockets = Enumerable.Range(0, 57).Select(_ => Connect(1)).ToArray();

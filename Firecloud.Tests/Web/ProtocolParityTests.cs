@@ -36,21 +36,21 @@ public sealed class ProtocolParityTests(RangeServerFixture servers)
     public static TheoryData<string> Cases => new(Scenarios);
 
     [Theory, MemberData(nameof(Cases))]
-    public async Task Redis_returns_the_common_results(string scenario)
+    public async Task Redis_protocol_returns_the_same_results_as_the_other_protocols(string scenario)
     {
         await using var redis = await servers.ConnectAsync();
         await RunAsync(scenario, (operation, key, argument) => RunRedisAsync(redis, operation, key, argument));
     }
 
     [Theory, MemberData(nameof(Cases))]
-    public async Task Http_returns_the_common_results(string scenario)
+    public async Task Http_API_returns_the_same_results_as_the_other_protocols(string scenario)
     {
         using var browser = servers.CreateBrowser();
         await RunAsync(scenario, (operation, key, argument) => RunHttpAsync(browser, operation, key, argument));
     }
 
     [Theory, MemberData(nameof(Cases))]
-    public async Task Client_returns_the_common_results(string scenario)
+    public async Task Client_library_returns_the_same_results_as_the_other_protocols(string scenario)
     {
         await using var client = FirecloudClient.For(servers.Cluster.System(1));
         await RunAsync(scenario, async (operation, key, argument) =>

@@ -115,7 +115,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             Assert.True(Stopwatch.GetElapsedTime(started).TotalSeconds < 30, "The server did not release its resources.");
     }
 
-    // An endpoint rejects the parameters of other endpoints.
+    // Adds the query that selects the large value. The queries differ, because each endpoint rejects unknown parameters.
     private static string SelectLargeValue(string target) =>
         target switch
         {
@@ -124,7 +124,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             _ => target,
         };
 
-    // A route parameter is omitted, and is also replaced with the name of the large key. That key must not be deleted.
+    // Yields each route with an empty parameter and with the large key. DELETE uses another key, so that the large key remains.
     private static IEnumerable<(string Method, string Path)> GetTargets(RouteEndpoint route) =>
         from method in route.Metadata.GetMetadata<IHttpMethodMetadata>()?.HttpMethods ?? ["GET", "POST"]
         from parameter in new[] { "", method == "DELETE" ? "other" : "large" }

@@ -55,7 +55,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         using var abort = new CancellationTokenSource();
         await WhilePartitionedAsync(async () =>
         {
-            // When the window is full, the reserve of each user admits one of these writes.
+            // Fill the node's limit on bytes in flight. Each user then has only enough reserved capacity to start one write.
             _ = nodes.Cluster.PutAsync(0, "filler", new string('v', WindowBytes), timeoutMs: 60_000);
             var puts = Task.WhenAll(PutAsync(ann, "ann1"), PutAsync(ann, "ann2"), PutAsync(bob, "bob"));
             await WaitUntilAsync(() => Server.Connections.WriteCount == 3);

@@ -110,7 +110,7 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
     }
 
     [Fact]
-    public async Task Txn_is_applied_once_or_refused_when_its_large_values_were_not_expected()
+    public async Task Txn_is_applied_once_or_refused_when_its_values_are_larger_than_estimated()
     {
         var conditions = Enumerable.Range(0, 9).Select(i => $"{{'check':'exists','key':'@{i}'}}").ToArray();
         for (var i = 0; i < conditions.Length; i++)

@@ -116,7 +116,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
-    public async Task Watch_and_read_wait_for_a_turn_when_a_hash_is_large()
+    public async Task Watch_and_read_wait_in_the_work_queue_when_a_hash_is_large()
     {
         await using var client = FirecloudClient.For(_cluster.System(0));
         var value = new string('v', 5000);

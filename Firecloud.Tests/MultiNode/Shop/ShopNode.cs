@@ -149,7 +149,7 @@ internal sealed class ShopNode(IHost host, ActorSystem system, ActorSystem store
             await UdpTransport.Manage(storeSystem, new Crash());
             var client = system.Firecloud();
             ((ExtendedActorSystem)system).Abort();
-            // A stopping shard waits for the release of its lease, which a closed client fails immediately.
+            // Close the client, so that a stopping shard fails to release its lease immediately instead of waiting.
             await Record.ExceptionAsync(async () => await client.DisposeAsync());
         }
         await system.WhenTerminated;
@@ -157,7 +157,7 @@ internal sealed class ShopNode(IHost host, ActorSystem system, ActorSystem store
         host.Dispose();
     }
 
-    // Sharding then spreads the carts evenly, so that each fault affects some of them.
+    // Gives each cart its own shard, so that the carts are spread evenly and each fault affects some of them.
     private sealed class ShardPerCart : IMessageExtractor
     {
         public string? EntityId(object message) => (message as ShardingEnvelope)?.EntityId;
@@ -169,7 +169,8 @@ internal sealed class ShopNode(IHost host, ActorSystem system, ActorSystem store
         public string ShardId(string entityId, object? messageHint = null) => entityId;
     }
 
-    // Akka passes the monitored address only to subclasses of its default detector. An event stream identifies the observer.
+    // Derives from Akka's default detector, because Akka passes the monitored address only to subclasses of that detector.
+    // Suspicions are stored per event stream, which identifies the observing node.
     private sealed class ManualFailureDetector : PhiAccrualFailureDetector
     {
         private static readonly ConditionalWeakTable<EventStream, ConcurrentBag<string>> Suspected = [];

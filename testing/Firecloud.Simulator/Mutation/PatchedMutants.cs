@@ -536,7 +536,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             new Patch("[|latest.DueAt == 0|] &&", "false")
         ) with
         {
-            UnitTest = "Owner_supersedes_a_reported_lock_that_it_has_never_seen",
+            UnitTest = "New_owner_clears_a_transaction_lock_that_only_one_replica_has_stored",
         },
         Create(
             "NoRetransmitAfterStateLoss",
