@@ -6,7 +6,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Storage;
 
 /// <summary>Remembers a few intervals that contain no record but were slow to read, so that later reads can skip them.</summary>
-/// <param name="slowSeek">The time to find the first record of a range from which the preceding keys are remembered.</param>
+/// <param name="slowSeek">
+/// The minimum time that a seek must take for the empty interval before its result to be remembered.
+/// </param>
 internal sealed class EmptyIntervals(TimeSpan slowSeek)
 {
     private const int Capacity = 8;

@@ -25,12 +25,12 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// <summary>Sets the table in which the store records the sizes of the large values that it writes or reads.</summary>
     LargeValueSizes LargeValues { set; }
 
-    /// <summary>Gets the totals over the pages of trees.</summary>
+    /// <summary>Gets the numbers of stored and unreferenced pages of large collections.</summary>
     PageTotals Pages { get; }
 
     /// <summary>
-    /// Enumerates the keys that have more stored pages than their trees, in key order and with the difference. The result may
-    /// ignore writes that are not synced. The store must not change during the enumeration.
+    /// Enumerates, in key order, the keys that have more stored pages than their B+-trees refer to, each with its number of
+    /// surplus pages. The result may ignore writes that are not synced. The store must not change during the enumeration.
     /// </summary>
     /// <param name="start">The inclusive lower bound of the keys.</param>
     IEnumerable<(Key Key, long Pages)> GetGarbage(byte[] start);

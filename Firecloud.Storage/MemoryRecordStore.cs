@@ -55,7 +55,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <summary>Gets the size in bytes at which the store reports that it is full.</summary>
     public long LimitBytes { get; init; } = 1L << 40;
 
-    // The size is counted, because the garbage collector reports the effect of a delete only after a full collection.
+    // The store tracks its own size, because the .NET heap size reflects a delete only after a full garbage collection.
     private long SizeBytes => _heap.LiveBytes + _indexBytes + _snapshotBytes;
 
     /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
@@ -198,10 +198,11 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public DiskSpaceStatus Poll()
     {
-        // The writes in flight take the other members beyond the limit, and a recovery must still be able to copy their records.
+        // Allow 50% more during recovery. Writes in flight can take the other members beyond the limit, and this store must still
+        // be able to copy all their records.
         var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + LimitBytes / 2;
         _isFull = SizeBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
-        // An exhausted store would reject deletes, which are the only way to free memory.
+        // Never report exhaustion, because that would block deletes, which are the only way to free memory.
         return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes));
     }
 
@@ -269,7 +270,7 @@ internal sealed class MemoryRecordStore : IOpenStore
             _keysWithGarbage.Remove(change.Key.Span);
     }
 
-    // The blocks of the sorted index are about half full.
+    // The key length counts twice, because the blocks of the sorted index are about half full.
     private static int GetIndexBytes(Key key, in RecordMetadata metadata) =>
         IndexEntryBytes + 2 * key.Length + (metadata.IsTombstone || metadata.Expires != 0 ? SetEntryBytes + key.Length : 0);
 

@@ -5,9 +5,9 @@ using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Storage;
 
-/// <summary>Totals over the pages of trees in one store.</summary>
+/// <summary>The page counts of all collections that one store holds as B+-trees.</summary>
 /// <param name="Records">The number of records of pages, including tombstones.</param>
-/// <param name="Garbage">The sum of the positive page balances.</param>
+/// <param name="Garbage">The number of surplus pages, summed over the keys that store more pages than their trees use.</param>
 internal readonly record struct PageTotals(long Records, long Garbage)
 {
     /// <summary>Returns the totals after a change of a key that had the given balance.</summary>

@@ -72,7 +72,8 @@ internal sealed class RecordCache(int bytes)
         _writer.Reset();
         _writer.WriteKey(key);
         var maxBytes = Math.Max(1024, _log.Length / MinRecordsInLog);
-        // The readers of a tree cache its pages themselves, and the deletion of a page needs only the metadata.
+        // For a page of a collection, cache only the metadata. Readers have their own page cache, and deleting a page needs only
+        // the metadata.
         if (stored.Record.Exists && (Batching.SizeOf(key, stored.Record) > maxBytes || PageKeys.Contains(key.Span)))
             WriteMetadata(metadata ?? RecordMetadata.From(key, stored));
         else if (stored.Record.Exists)

@@ -49,7 +49,7 @@ internal sealed class RocksChanges
     /// <summary>Gets or sets the totals after these changes, or null if no page or page balance has changed.</summary>
     public PageTotals? Pages { get; set; }
 
-    /// <summary>Gets the page balances of keys before and after these changes.</summary>
+    /// <summary>Gets each key's number of stored pages minus its referenced pages, before and after these changes.</summary>
     public Dictionary<Key, (long Before, long After)> PageBalances { get; private init; } = [];
 
     public CrashVector? CrashVector { get; set; }
@@ -160,8 +160,8 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
         foreach (var (shard, version) in PurgeWatermarks)
             batch.Put(RocksLayout.KeyOf(RocksTable.PurgeWatermark, shard), RocksLayout.Version(batch.Members, version));
-        // RocksDB inserts a row into the write buffer without a search if it directly follows the previous row, so the records of
-        // a sorted run must not alternate with the rows of other tables.
+        // Write all records before the rows of other tables, because RocksDB inserts a row into the write buffer without a search
+        // if it directly follows the previous row.
         foreach (var (key, entry) in Records)
             batch.WriteRecord(key, entry.Stored);
         foreach (var (key, entry) in Records)

@@ -54,7 +54,7 @@ internal sealed class RocksDirectory : IDisposable
                 return;
             Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes);
             if (_syncMarker.Number < LastSyncedBatch)
-                // Opening the database has made all batches that were replayed from the log durable.
+                // Advance the marker, because opening the database has made all batches replayed from the log durable.
                 _syncMarker.Write(LastSyncedBatch);
         }
         catch (Exception e)
@@ -240,7 +240,7 @@ internal sealed class RocksDirectory : IDisposable
         }
         finally
         {
-            GC.KeepAlive(options); // The finalizer frees the bound.
+            GC.KeepAlive(options); // The finalizer would free the upper bound while the iterator still uses it.
         }
     }
 

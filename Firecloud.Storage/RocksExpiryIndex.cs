@@ -2,7 +2,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Storage;
 
-/// <summary>Finds the due keys of a RocksDB store in the Expiry table and in the changes that are not synced yet.</summary>
+/// <summary>
+/// Finds the keys with an expired value or overdue lock in the Expiry table and in the changes that are not synced yet.
+/// </summary>
 /// <remarks>
 /// RocksDB keeps a marker for each deleted row until a compaction, and an iterator must step over every marker. The start of the
 /// table consists almost only of markers. The index therefore keeps the live rows of the part that it has read in memory.

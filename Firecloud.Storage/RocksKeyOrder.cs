@@ -23,7 +23,7 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     // A long range bypasses the block cache, so that it does not evict frequently used blocks.
     private readonly ReadOptions _longRangeOptions = new ReadOptions().SetFillCache(false).SetReadaheadSize(32 << 10);
 
-    // Reading ahead would only fetch the blocks that a descending read has already passed.
+    // Descending reads use no readahead, because it would only fetch blocks that they have already passed.
     private readonly ReadOptions _longReverseOptions = new ReadOptions().SetFillCache(false);
 
     private readonly HashSet<StoreSnapshot> _snapshots = [];

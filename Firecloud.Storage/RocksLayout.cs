@@ -26,8 +26,8 @@ internal enum RocksTable : byte
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
     Totals = (byte)'U', // Holds the totals over the keys of users.
     PageTotals = (byte)'V', // Holds the totals over the pages of trees.
-    Garbage = (byte)'G', // Maps a key to its page balance if that is positive.
-    MissingPages = (byte)'M', // Maps a key to its page balance if that is negative.
+    Garbage = (byte)'G', // Maps a key to its stored pages minus its referenced pages, if positive.
+    MissingPages = (byte)'M', // Maps a key to its stored pages minus its referenced pages, if negative.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and a sequence number of the journal.
@@ -85,7 +85,7 @@ internal static class RocksLayout
 
     public static byte[] RecordKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Record, .. key];
 
-    /// <summary>Builds the key of the row that holds a page balance of the given sign.</summary>
+    /// <summary>Builds the key of the row that counts a collection's surplus pages (positive sign) or missing pages.</summary>
     public static byte[] BalanceKey(ReadOnlySpan<byte> key, long sign) =>
         [(byte)(sign > 0 ? RocksTable.Garbage : RocksTable.MissingPages), .. key];
 

@@ -29,7 +29,7 @@ internal static class RocksLibrary
         }
         catch (TypeInitializationException)
         {
-            // Opening the store throws the same exception, and its caller reports it.
+            // Ignore the error here. Opening the store throws the same exception, which is then reported.
         }
         finally
         {

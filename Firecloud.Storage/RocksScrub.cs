@@ -67,7 +67,10 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
         _stop.Dispose();
     }
 
-    /// <summary>Charges the recent steps to the pacer and adopts its delay. Only the replica's thread may call this.</summary>
+    /// <summary>
+    /// Reports the time spent scrubbing to the pacer of background work, and fetches the delay that the pacer requests. Only the
+    /// replica's thread may call this method.
+    /// </summary>
     public void Pace()
     {
         if (Interlocked.Exchange(ref _unchargedMicros, 0) is > 0 and var elapsedMicros)
@@ -119,11 +122,11 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
         if (!isRecord && rowKey[0] != (byte)RocksTable.Index)
             return cost;
         var key = new Key(rowKey[(isRecord ? 1 : RocksLayout.PrefixLength)..].ToArray());
-        // After a restart, the scrub is usually the first reader of a large value.
+        // Record the sizes of large values for the request scheduler. After a restart, the scrub usually reads them first.
         if (value.Length >= LargeValueSizes.MinBytes)
             largeValues.Set(key, value.Length);
         var leafIndex = GetLeafIndex(key);
-        // An index row under another leaf cannot stand in for a missing one.
+        // Skip an index row that is stored under the wrong leaf, so that it cannot hide the absence of the correct row.
         if (isRecord || RocksLayout.ShardOf(rowKey) * MerkleTree.LeafCount + rowKey[RocksLayout.PrefixLength - 1] == leafIndex)
             _digests[leafIndex] ^= key.Hash;
         if (!_suspectedLeaves.Contains(leafIndex))

@@ -71,7 +71,9 @@ internal sealed record RocksStoreOptions
     /// <summary>Gets the pause between two passes of the scrub.</summary>
     internal TimeSpan ScrubInterval { get; init; } = TimeSpan.FromHours(1);
 
-    /// <summary>Gets the threshold of <see cref="EmptyIntervals"/>.</summary>
+    /// <summary>
+    /// Gets the minimum duration of a seek for which <see cref="EmptyIntervals"/> remembers the skipped interval.
+    /// </summary>
     internal TimeSpan SlowSeek { get; init; } = TimeSpan.FromMilliseconds(1);
 
     /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>

@@ -82,7 +82,7 @@ internal static class RocksTuning
         native.rocksdb_options_set_blob_compression_type(database.Handle, (int)Compression.Lz4);
         native.rocksdb_options_set_blob_file_size(database.Handle, BlobFileBytes);
         native.rocksdb_options_set_enable_blob_gc(database.Handle, 1);
-        // RocksDB collects garbage exactly while BlobCollector has raised the age cutoff.
+        // An age cutoff of 0 disables blob garbage collection until BlobCollector raises the cutoff.
         native.rocksdb_options_set_blob_gc_age_cutoff(database.Handle, 0);
         native.rocksdb_options_set_blob_gc_force_threshold(database.Handle, 0);
         native.rocksdb_options_set_blob_cache(database.Handle, cache);

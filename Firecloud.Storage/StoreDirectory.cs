@@ -78,7 +78,7 @@ internal static partial class StoreDirectory
     {
         DeleteIncomplete(directory);
         Directory.Move(Path.TrimEndingDirectorySeparator(directory), GetIncompletePath(directory));
-        // Otherwise, a power loss could undo the rename but keep later deletions, and leave a partial store.
+        // Sync the rename first, or a power loss could undo it but keep later deletions, and leave a partial store.
         DurableFiles.SyncDirectory(Path.GetDirectoryName(Path.GetFullPath(GetIncompletePath(directory)))!);
         // Delete the old store's reserve file, so that the new store can use the disk space that the file preallocated.
         File.Delete(Path.Combine(GetIncompletePath(directory), DiskSpace.ReserveFileName));
@@ -202,7 +202,7 @@ internal static partial class StoreDirectory
     private static SyncMarker? PrepareNew(string directory, bool isReadOnly)
     {
         var names = Directory.EnumerateFileSystemEntries(directory).Select(f => Path.GetFileName(f)).ToList();
-        // Each further attempt to create the database renames the LOG file of the previous attempt.
+        // Allow LOG.old.* files, because each retry of creating the database renames the LOG file of the previous attempt.
         var unexpectedFile = names.Find(f =>
             !NewStoreFileNames.Contains(f) && !f.StartsWith("LOG.old.", StringComparison.Ordinal)
         );

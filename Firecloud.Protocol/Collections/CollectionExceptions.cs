@@ -2,7 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Stops an operation on a tree until its caller has fetched <see cref="PageSet.TakeMissing"/>.</summary>
+/// <summary>
+/// Thrown when an operation on a tree needs pages that are not loaded. The caller fetches the pages that
+/// <see cref="PageSet.TakeMissing"/> returns, and then retries.
+/// </summary>
 internal sealed class PagesMissingException() : Exception("The operation needs pages that have not been fetched.");
 
 /// <summary>Stops an operation on a tree that needs more work than <see cref="PageSet.BeginOperation"/> has allowed.</summary>
@@ -17,7 +20,7 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
 
     /// <summary>Creates the refusal of a command that cannot succeed.</summary>
     /// <param name="key">The key of the collection.</param>
-    /// <param name="problem">The predicate of a sentence about the command.</param>
+    /// <param name="problem">The end of a sentence whose subject is the command, which states the problem.</param>
     /// <param name="remedy">A sentence that tells the user what to do.</param>
     /// <param name="reason">The reason of the refusal.</param>
     public CollectionRefusedException(Key key, string problem, string remedy, RefusalCode reason = RefusalCode.BadRequest)
@@ -26,7 +29,10 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
 
     public OperationResult Result => result;
 
-    /// <summary>Gets the missing page, or null. The tree is corrupt only if a later root still refers to it.</summary>
+    /// <summary>
+    /// Gets the key of the page that was not found, or null. The tree is corrupt only if it still refers to that page after its
+    /// root is read again.
+    /// </summary>
     public Key? AbsentPage { get; private init; }
 
     public static CollectionRefusedException ForCorruption(Key key, string detail, Key? absentPage = null) =>

@@ -4,14 +4,14 @@ namespace Firecloud.Protocol.Collections;
 
 /// <summary>
 /// An operation that applies a function to a collection. The function can run any number of times and can be interrupted by an
-/// exception, so it must only overwrite the results of its earlier runs. If the key has another type, the function does not run,
-/// and the outcome is <see cref="Outcome.NotANumber"/>.
+/// exception, so each run must replace the results of earlier runs and have no other effect. If the key has another type, the
+/// function does not run, and the outcome is <see cref="Outcome.NotANumber"/>.
 /// </summary>
 internal sealed record CollectionOperation : Operation
 {
     private static readonly Update SetValue = new() { Change = UpdateChange.Set };
 
-    // An empty list reads no page and selects nothing, so the limits do not matter.
+    // Placeholder limits for opening an empty list, which reads no page and selects nothing.
     private static readonly SizeLimits AnyLimits = new(1, 1);
 
     /// <summary>Gets the required type, or null if any collection is accepted.</summary>
@@ -24,7 +24,10 @@ internal sealed record CollectionOperation : Operation
     /// <summary>Gets the elements that replace the value.</summary>
     public ArraySegment<CollectionMember> Members { get; private init; }
 
-    /// <summary>Creates a read. An owner executes it as a get, after which <see cref="ReadFlat"/> completes it.</summary>
+    /// <summary>
+    /// Creates a read of a collection. The shard owner executes it as a get, and <see cref="ReadFlat"/> then applies the function
+    /// to the result.
+    /// </summary>
     public static CollectionOperation Read(ValueKind? type, Action<Collection> read) =>
         new()
         {
@@ -33,7 +36,9 @@ internal sealed record CollectionOperation : Operation
             Reader = read,
         };
 
-    /// <summary>Creates a change of a list, whose condition fails if the function returns its argument.</summary>
+    /// <summary>
+    /// Creates an operation that edits a list. If the function returns its argument, the operation reports a failed condition.
+    /// </summary>
     public static CollectionOperation EditList(Func<TreeCollection, TreeCollection> edit) =>
         new()
         {
@@ -56,8 +61,8 @@ internal sealed record CollectionOperation : Operation
         };
 
     /// <summary>
-    /// Returns true if an operation must not be sent to the owner. A pop could run there, but only a commit slot shows its result
-    /// after a failover.
+    /// Returns true if an operation must run in a transaction instead of being sent to the shard owner. The owner could execute a
+    /// pop, but only a transaction's commit record preserves the result across a failover.
     /// </summary>
     public static bool NeedsGroup(Operation operation) => operation is CollectionOperation { IsRead: false } or { IsPop: true };
 

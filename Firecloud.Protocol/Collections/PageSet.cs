@@ -9,13 +9,13 @@ namespace Firecloud.Protocol.Collections;
 /// <param name="limits">The size limits of the cluster.</param>
 internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
 {
-    /// <summary>The maximum number of pages that are read or written in one round.</summary>
+    /// <summary>The maximum number of pages that are read or written in one batch.</summary>
     public const int MaxPagesPerRound = 256;
 
-    /// <summary>The size at which a round takes no further page, in bytes.</summary>
+    /// <summary>The size limit of one batch of page reads or writes, in bytes. The last page may exceed it.</summary>
     public const int MaxBytesPerRound = 1 << 20;
 
-    // The memory of a selected element without its name and value.
+    // The memory usage of a selected element, excluding its name and value, in bytes.
     private const int ElementOverheadBytes = 40;
     private const int MaxSelectedElements = 2 << 20;
     private const int BytesPerTimeCheck = 1 << 20;
@@ -41,7 +41,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     /// <summary>Gets or sets the memory of the elements that the current operation has selected, in bytes.</summary>
     public long SelectedBytes { get; set; }
 
-    /// <summary>Gets a callback that runs periodically during much work on a key, and throws if the time has run out.</summary>
+    /// <summary>Gets a callback that runs periodically during a long operation and throws if the deadline has passed.</summary>
     public Action<Key>? CheckTime { get; init; }
 
     public bool HasMissing => _missing.Count > 0;
@@ -54,7 +54,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         (_scannedBytes, _selectedCount, SelectedBytes) = (0, 0, 0);
     }
 
-    /// <summary>Returns the keys of one round of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>
+    /// <summary>Returns the keys of the next batch of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>
     public List<Key> TakeMissing()
     {
         List<Key> keys = [];
@@ -84,7 +84,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         var page = _pages[new PageAddress(key, treeId, pageId)];
         if (result.Kind == default)
         {
-            _missing.Enqueue(page); // The get was never sent.
+            _missing.Enqueue(page); // Retry, because the get was never sent.
             return false;
         }
         page.Failure =
@@ -95,7 +95,10 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         return page.Failure is null;
     }
 
-    /// <summary>Returns the node of a child, or null if it is missing. <see cref="ThrowIfMissing"/> must follow.</summary>
+    /// <summary>
+    /// Returns the node of a child, or null if its page is not loaded yet. The caller must call <see cref="ThrowIfMissing"/>
+    /// afterwards.
+    /// </summary>
     /// <exception cref="CollectionRefusedException">The page cannot be read, or the pages exceed the limit.</exception>
     public TreeNode? Load(Key key, UInt128 treeId, in TreeChild child)
     {
@@ -137,7 +140,10 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         throw new PagesMissingException();
     }
 
-    /// <summary>Counts a node that a scan visits. A forged tree can refer to one page any number of times.</summary>
+    /// <summary>
+    /// Counts a visited node against the scan limit. The limit is needed because a forged tree can refer to one page any number
+    /// of times.
+    /// </summary>
     public void CountScan(Key key, int bytes)
     {
         _scannedBytes += Math.Max(bytes, limits.PageBytes / 4);
@@ -145,7 +151,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
             throw CreateReadRefusal(key);
     }
 
-    /// <summary>Counts elements before an operation allocates memory for them.</summary>
+    /// <summary>Counts elements against the selection limit before an operation allocates memory for them.</summary>
     public void CountSelection(Key key, long count)
     {
         _selectedCount += count;

@@ -16,7 +16,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     private const int ByScore = 1;
     private const int MaxScanBytes = 1 << 20;
 
-    // A removal looks up each member, which takes time even if it writes few pages.
+    // Each removed member counts as this many bytes against the write limit, because looking up the members takes time even if
+    // few pages are written.
     private const int BytesPerRemoval = 64;
 
     private readonly TreeReader _reader = new(key, root?.Id ?? 0, pages);
@@ -87,7 +88,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         next = (ulong)end;
         if (type != ValueKind.List && end < Count)
         {
-            // A cursor cannot point between elements that have the same hash.
+            // Include all elements with the same hash as the last one, because a cursor cannot point between them.
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
             end = next > IndexKeys.MaxHash || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
         }
@@ -102,7 +103,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     public IEnumerable<long> Search(byte[] value, bool fromEnd, long maxLength = 0)
     {
         var length = maxLength == 0 ? Count : Math.Min(maxLength, Count);
-        // A missing page restarts the search, so the steps grow to keep the total work linear.
+        // Read in growing steps to keep the total work linear, because fetching a missing page restarts the search.
         for (var (done, step) = (0L, CountElementsIn(pages.Limits.PageBytes)); done < length; step = Math.Max(step, done / 2))
         {
             var count = Math.Min(step, length - done);
@@ -173,7 +174,10 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         return empty.Replace([], [.. GetRange(index, 0, first), .. GetRange(index, first + count, Count)]);
     }
 
-    /// <summary>Removes existing elements from a hash, set or sorted set, and adds others whose names are then unused.</summary>
+    /// <summary>
+    /// Removes existing elements from a hash, set or sorted set, and then adds others. The added names must not exist after the
+    /// removal.
+    /// </summary>
     public TreeCollection Replace(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added)
     {
         var changes = new List<TreeChange>[_indexes.Length];

@@ -46,7 +46,7 @@ internal readonly struct TreeEditor(TreeReader reader)
         return top;
     }
 
-    // An insertion between two children belongs to the one whose separator admits its key.
+    // An insertion between two children goes into the left one if its key is below the separator of the right one.
     private static bool Precedes(in TreeChange change, long end, in TreeChild next) =>
         change.Position < end || (change.End == end && change.Entry.Key.AsSpan().SequenceCompareTo(next.Separator) < 0);
 
@@ -129,7 +129,8 @@ internal readonly struct TreeEditor(TreeReader reader)
         }
         CollectionsMarshal.SetCount(children, Math.Min(last + 1, span.Length));
 
-        // The size of an interior page is not known without reading it, but it has fewer children than pages.
+        // To avoid reading an interior page, estimate its size from the number of pages below it, which is an upper bound for its
+        // number of children.
         bool IsSmall(in TreeChild child) =>
             (child.Node?.Size ?? (child.Height == 0 ? child.Bytes : (child.PageCount - 1) * TreeChild.OverheadBytes)) < minBytes;
     }

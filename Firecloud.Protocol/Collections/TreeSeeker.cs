@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Collections;
 
 /// <summary>Finds keys in one index. Keys in ascending order share one pass over each leaf.</summary>
-/// <param name="reader">The source of the nodes, whose rule for missing pages applies.</param>
+/// <param name="reader">The source of the nodes. As with the reader, results are incomplete if a page is missing.</param>
 /// <param name="tree">The index.</param>
 internal struct TreeSeeker(TreeReader reader, TreeChild tree)
 {
@@ -17,7 +17,7 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
     public (long Position, TreeEntry? Entry) Seek(ArraySegment<byte> key)
     {
         if (_lastKey is { } last && Compare(key, last) >= 0 && (_endKey is not { } end || Compare(key, end) < 0))
-            reader.Load(_current); // Each key must count toward the limit for work.
+            reader.Load(_current); // Load the leaf again, so that each key counts toward the work limit.
         else
             Descend(key);
         _lastKey = key;

@@ -16,7 +16,10 @@ internal sealed class Flow(string principal)
     /// <summary>The flow of the work that a node does for the cluster, such as a membership change.</summary>
     public static readonly Flow Internal = new("(internal)");
 
-    /// <summary>The flow of the gets that watches cause. Clients control this load, so it must not delay internal work.</summary>
+    /// <summary>
+    /// The flow of the reads that fetch changed keys for watches. It is separate from the internal flow, because clients control
+    /// this load.
+    /// </summary>
     public static readonly Flow Watches = new("(watches)");
 
     /// <summary>The flow of the application that runs in the same process.</summary>

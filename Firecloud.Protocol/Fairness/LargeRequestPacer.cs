@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
-/// Limits large requests to half of the time while another principal sends small requests to any member. Every member stores
-/// each large value, so a window alone would leave the small requests waiting behind a large one at all times.
+/// Limits large requests to half of the time while another principal sends small requests to any member. Every member stores each
+/// large value, so merely limiting the bytes in flight would leave the small requests waiting behind a large one at all times.
 /// </summary>
 /// <remarks>
 /// Large requests then run one at a time, and each is followed by a pause as long as the request took. The rate therefore adapts

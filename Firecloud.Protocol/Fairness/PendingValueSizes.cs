@@ -4,7 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
-/// What a request has added to <see cref="PendingValueSizes"/>. A forwarded request no longer has its operation.
+/// The contribution of one request to <see cref="PendingValueSizes"/>. It is saved for the later removal, because a request drops
+/// its operation when it is forwarded.
 /// </summary>
 /// <param name="GrowthBytes">The number of bytes that the request can add to the value.</param>
 /// <param name="IsKeyTracked">True if the request is counted for its key.</param>

@@ -2,7 +2,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Fairness;
 
-/// <summary>Remembers which keys hold trees. The table is lossy and only a hint. Any thread may use it.</summary>
+/// <summary>
+/// Remembers which keys hold collections that are stored as B+-trees. The table is lossy and only a hint. Any thread may use it.
+/// </summary>
 internal sealed class TreeKeys
 {
     private const int SlotCount = 1 << 16;

@@ -37,10 +37,10 @@ internal static class DurableFiles
     public static void Sync(FileStream file)
     {
         file.Flush();
-        // On Unix, Flush(flushToDisk: true) of .NET 10 returns normally when fsync fails.
+        // Call fsync directly on Unix, because Flush(flushToDisk: true) in .NET 10 does not report a failed fsync.
         if (!OperatingSystem.IsWindows())
             ThrowIfFailed(file.Name, SyncDescriptor((int)file.SafeFileHandle.DangerousGetHandle()));
-        // On macOS, fsync leaves the data in the cache of the drive.
+        // Windows needs this flush, and so does macOS, where fsync leaves the data in the drive's cache.
         if (!OperatingSystem.IsLinux())
             file.Flush(flushToDisk: true);
         GC.KeepAlive(file);
@@ -84,7 +84,7 @@ internal static class DurableFiles
     {
         while (fsync(descriptor) != 0)
         {
-            // Some network file systems have no sync operation, especially for directories.
+            // Treat "not supported" as success, because some network file systems cannot sync, especially directories.
             if (Marshal.GetLastPInvokeError() is not Interrupted and var error)
                 return error == InvalidArgument || error == NotSupported ? 0 : error;
         }

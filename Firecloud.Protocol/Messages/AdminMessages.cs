@@ -45,7 +45,7 @@ internal sealed record AdminReply(bool Done, string Message)
     public static AdminReply Denied(string reason) => new(false, reason) { IsDenied = true };
 }
 
-/// <summary>The request with which the control plane starts a pass of a cell's slot cleaner.</summary>
+/// <summary>Asks a cell to start a pass that deletes the idle commit slots of transactions.</summary>
 internal sealed record CleanupRequest;
 
 /// <summary>Requests the status of a node.</summary>

@@ -78,7 +78,7 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     /// </summary>
     public IReadOnlyList<Key> Expired { get; init; } = [];
 
-    /// <summary>Gets the scan that waits for a <see cref="RefreshResponse"/>.</summary>
+    /// <summary>Gets the scan that found these keys, which waits for the <see cref="RefreshResponse"/>.</summary>
     public RefreshScan Scan { get; init; } = RefreshScan.TooOld;
 
     /// <summary>Gets the ID of the batch, which the response echoes.</summary>
@@ -94,13 +94,13 @@ internal enum RefreshScan : byte
     /// <summary>Reports the keys whose records anti-entropy could not copy.</summary>
     TooOld = 1,
 
-    /// <summary>Reports each due key of the local owner's shards once.</summary>
+    /// <summary>Reports each key with an expired value or overdue lock once, for the shards that this node owns.</summary>
     NewlyDue = 2,
 
-    /// <summary>Repeatedly reports the keys that have remained due, including those of other owners.</summary>
+    /// <summary>Repeatedly reports the expired values and overdue locks that remain, even in other nodes' shards.</summary>
     StillDue = 3,
 
-    /// <summary>Reports each due key of a sealed shard once.</summary>
+    /// <summary>Reports each key with an expired value or overdue lock once, for shards that are leaving the cell.</summary>
     Sealed = 4,
 
     /// <summary>Repeatedly reports the tombstones that have outlasted the purge delay.</summary>

@@ -62,12 +62,13 @@ internal sealed record CellRequest(CellCommand Command)
 internal sealed record MapUpdate(Placement Sender, bool IsResponse)
 {
     /// <summary>
-    /// Gets the number with which a suspended cell requests a map that is read from a quorum, or 0. The response repeats it.
+    /// Gets the request ID, or 0. A suspended cell sets it to ask the receiver to read its map from a quorum. The response echoes
+    /// the ID.
     /// </summary>
     public ulong Nonce { get; init; }
 }
 
-/// <summary>Sends decided values of sealed shards to a replica of the cell that imports them.</summary>
+/// <summary>Sends committed records of shards that are being moved to a replica of the target cell.</summary>
 /// <param name="ClusterId">The cluster ID in the sender's map.</param>
 /// <param name="MoveEpoch">The epoch in which the source sealed the shards.</param>
 /// <param name="Nonce">The ID of the message, which the acknowledgement echoes.</param>

@@ -134,7 +134,10 @@ internal enum ReplyStatus : byte
     /// <summary>The request was rejected permanently, because the client lacks the rights. The reply has the reason.</summary>
     Denied = 11,
 
-    /// <summary>The request waits for a lock or a pull and uses no capacity meanwhile. Another reply follows.</summary>
+    /// <summary>
+    /// The request is waiting for a lock or for a record from another cell, and uses no capacity meanwhile. Another reply
+    /// follows.
+    /// </summary>
     Waiting = 12,
 
     /// <summary>The request was not executed, because the coordinator's cell does not serve the key's shard.</summary>
@@ -147,8 +150,8 @@ internal enum ReplyStatus : byte
     Suspended = 15,
 
     /// <summary>
-    /// The request was not executed, because the commit slot of the key's lock is in an unavailable cell. The reply has the
-    /// reason.
+    /// The request was not executed, because a transaction has locked the key and the cell that stores that transaction's outcome
+    /// is unavailable. The reply contains the reason.
     /// </summary>
     SlotUnavailable = 16,
 }
@@ -274,7 +277,7 @@ internal sealed record Reply
             IsThrottled = DelayMs > 0,
         };
 
-    // An absent key has no visible version, so the reply to a Lock or Peek uses that field for the last deletion.
+    // If a Lock or Peek finds no value, the otherwise unused VisibleVersion carries the version of the last deletion.
     private bool ReportsDeletion => _assignedVersion is not null && Value is null;
 }
 
@@ -298,7 +301,10 @@ internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<R
 /// <param name="Replies">The replies in the batch.</param>
 internal sealed record ReplyBatch(int From, IReadOnlyList<Reply> Replies)
 {
-    /// <summary>Gets a value indicating whether the gateway should request the sender's cluster map.</summary>
+    /// <summary>
+    /// Gets a value indicating whether any reply reports a moved shard, in which case the gateway should request the sender's
+    /// cluster map.
+    /// </summary>
     public bool HasMovedKeys
     {
         get

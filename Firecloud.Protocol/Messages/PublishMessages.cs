@@ -28,7 +28,9 @@ internal sealed record PublishBatchId(string User, ulong SenderBoot, ulong Seque
 /// <summary>Messages that one user has published at a member, sent to another member.</summary>
 /// <param name="From">The index of the sending member.</param>
 /// <param name="Id">The ID of the batch, which a retransmission keeps.</param>
-/// <param name="ReceiverBoot">The boot ID of the only run that may deliver the messages, or 0 if the sender knows none.</param>
+/// <param name="ReceiverBoot">
+/// The expected boot ID of the receiver, or 0 if unknown. A receiver with another boot ID rejects the batch.
+/// </param>
 /// <param name="Parts">The messages in the order of their publication.</param>
 internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverBoot, IReadOnlyList<MessagePart> Parts)
 {
@@ -73,10 +75,12 @@ internal enum SubscriptionQueryKind : byte
 /// <param name="Kind">The kind of the result.</param>
 internal sealed record SubscriptionQuery(ulong Nonce, SubscriptionQueryKind Kind)
 {
-    /// <summary>Gets the name of the user whose patterns are listed, or are counted as subscribers of one channel.</summary>
+    /// <summary>
+    /// Gets the user whose pattern subscriptions the query lists, or includes in the subscriber count of a single channel.
+    /// </summary>
     public string User { get; init; } = "";
 
-    /// <summary>Gets the names to list.</summary>
+    /// <summary>Gets the range of channel or pattern names to list.</summary>
     public KeyInterval Interval { get; init; } = KeyInterval.All;
 
     /// <summary>Gets the channels whose subscribers are counted.</summary>

@@ -140,7 +140,7 @@ internal enum PageReader : byte
     /// <summary>A recovery or a repair pass.</summary>
     Replica = 3,
 
-    /// <summary>A re-replication.</summary>
+    /// <summary>The copying of records for a reconfiguration.</summary>
     Reconfigurator = 4,
 }
 
@@ -179,7 +179,9 @@ internal sealed record RangePage(
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
     public KeyTotals Totals { get; init; }
 
-    /// <summary>Gets the number of the store's records, including tombstones and reserved keys. Only a stream has it.</summary>
+    /// <summary>
+    /// Gets the number of the store's records, including tombstones and reserved keys. Set only in a page of whole records.
+    /// </summary>
     public long StoredRecords { get; init; }
 
     /// <summary>Gets the hash of the entries if they are whole records, otherwise null.</summary>

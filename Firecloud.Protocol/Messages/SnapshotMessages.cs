@@ -8,7 +8,9 @@ internal enum SnapshotStep : byte
     /// <summary>Returns the replica's configuration if the replica can take a snapshot.</summary>
     Probe = 1,
 
-    /// <summary>Takes the snapshot, returns the configuration, and holds back all other output of the replica.</summary>
+    /// <summary>
+    /// Takes the snapshot and returns the configuration. The replica delays all its other messages until the pause ends.
+    /// </summary>
     Pause = 2,
 
     /// <summary>

@@ -95,8 +95,8 @@ internal sealed record WatchResponse(
 )
 {
     /// <summary>
-    /// Gets the value that identifies the watched shards that the node's cell serves. It is 0 if the cell serves all of them and
-    /// none has ever moved.
+    /// Gets a hash of the watched shards that the node's cell serves, with which the client detects shard moves. It is 0 if the
+    /// cell serves all watched shards and none has ever moved.
     /// </summary>
     public ulong Fingerprint { get; init; }
 }

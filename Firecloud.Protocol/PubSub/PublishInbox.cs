@@ -32,7 +32,7 @@ internal sealed class PublishInbox(MessageDelivery deliver)
         return source.Receivers = deliver(id.User, messages, batch.FollowsLoss);
     }
 
-    // The state of the stream of one user at one run of a member.
+    // The receive state for one user's messages from one member, until that member restarts.
     private sealed class Source(ulong boot)
     {
         private byte[]? _partial;

@@ -30,7 +30,9 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     /// <summary>Gets the batches to send. The caller must clear the list.</summary>
     public List<(int Member, PublishBatch Batch)> Output { get; } = [];
 
-    /// <summary>Gets a value indicating whether the members have acknowledged all messages or their loss.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the members have acknowledged all messages and all reports of discarded messages.
+    /// </summary>
     public bool IsIdle => AllStreams.All(stream => stream.IsEmpty);
 
     /// <summary>Gets the number of discarded messages, counted once for each member that may have missed them.</summary>

@@ -17,7 +17,8 @@ internal sealed class PublishStream(int member)
     /// </summary>
     public const int AckTimeoutMs = 1000;
 
-    // A start time that is computed from an uptime is late by the delay of the response, which is assumed to be below this.
+    // The assumed maximum delay of a response. A member's start time is computed from the uptime in its response, so the result
+    // can be too late by this much.
     private const int MaxResponseDelayMs = 1000;
     private const int MaxIdleCapacity = 4096;
 
@@ -103,7 +104,8 @@ internal sealed class PublishStream(int member)
     {
         if (ack.Id != _batch?.Id)
             return;
-        // The receiver returns fewer counts if it has missed the beginning of a message, which can only be the first one.
+        // Match the counts to the messages from the end, because the receiver omits the count of the first message if it has
+        // missed that message's beginning.
         for (int i = _sent.Count - 1, counted = ack.Receivers.Count; i >= 0; i--)
         {
             if (_batch.Parts[i].IsLast)
@@ -119,8 +121,8 @@ internal sealed class PublishStream(int member)
     }
 
     /// <summary>
-    /// Addresses the stream to the current run of the member, if it has restarted or is new to this stream. Otherwise the member
-    /// is still delivering the batch, and publishers keep waiting, because they would overflow the stream.
+    /// Handles a rejected batch. If the member reports a new boot ID, the stream switches to that ID. Otherwise, the member is
+    /// still delivering the batch, and publishers keep waiting so that the stream does not overflow.
     /// </summary>
     public void OnRejection(PublishRejection rejection, long nowMs)
     {
@@ -129,12 +131,12 @@ internal sealed class PublishStream(int member)
         (_silentSinceMs, IsOverdue) = (nowMs, false);
         if (rejection.Boot == _receiverBoot)
             return;
-        // The previous run may have delivered an earlier transmission without acknowledging it.
+        // Drop a batch that the member may have delivered before its restart, so that no message is delivered twice.
         var startedMs = nowMs - rejection.UptimeMs;
         if (_receiverBoot != 0 && _transmissions > 1 && _firstSentMs < startedMs)
             DropBatch();
         DropOlderThan(startedMs - MaxResponseDelayMs);
-        // The subscribers of this run cannot have missed a message that was published before the run started.
+        // Do not report the loss of messages from before the member started, because its subscribers cannot have missed them.
         if (_lastDroppedMs < startedMs)
             _reportedDropped = Dropped;
         (_receiverBoot, _transmissions) = (rejection.Boot, 0);

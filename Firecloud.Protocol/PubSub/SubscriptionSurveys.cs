@@ -35,7 +35,9 @@ internal sealed class SubscriptionSurveys(PublishRouter router, ulong firstNonce
     /// <summary>The maximum time for which a survey waits, in milliseconds.</summary>
     public const int TimeoutMs = 1000;
 
-    /// <summary>The time after which a query is retransmitted and a suspected member is given up, in milliseconds.</summary>
+    /// <summary>
+    /// The time after which a query is retransmitted and the survey stops waiting for suspected members, in milliseconds.
+    /// </summary>
     public const int RetryMs = 200;
 
     private readonly Dictionary<ulong, SubscriptionSurvey> _pending = [];

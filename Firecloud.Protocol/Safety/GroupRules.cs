@@ -5,12 +5,13 @@ namespace Firecloud.Protocol.Safety;
 /// <summary>The safety rules for committing commands in groups. See docs/internals/command-groups.md.</summary>
 internal class GroupRules
 {
-    // Relative expirations count from the time of the guess, so it must be close to the owner's time.
+    // The maximum difference between the time that a speculative evaluation assumed and the shard owner's time. The limit is
+    // needed because relative expirations are computed from the assumed time.
     private const int MaxGuessAgeMs = 250;
 
     /// <summary>
-    /// Returns true if an evaluation that guessed the state of a key may stand. Mutation tests cover this rule with the mutant
-    /// KeepWrongGuess.
+    /// Returns true if the state that a speculative evaluation assumed for a key matches the state that was then read. Mutation
+    /// tests cover this rule with the mutant KeepWrongGuess.
     /// </summary>
     public virtual bool IsGuessRight(in OperationResult guess, in OperationResult read) =>
         guess.Version == read.Version

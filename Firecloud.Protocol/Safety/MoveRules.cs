@@ -12,8 +12,9 @@ internal class MoveRules
     public virtual bool Serves(Placement placement, Key key, int shard) => placement.Serves(key, shard);
 
     /// <summary>
-    /// Returns true if a cell may respond to a pull. Its records are final only after the seal, and it erases them after the
-    /// release. Mutation tests cover this rule with the mutants PullBeforeSeal and PullAfterRelease.
+    /// Returns true if the source cell of a move may return a record to the target cell. The records are final only after the
+    /// source has stopped serving the shard, and are erased when the move ends. Mutation tests cover this rule with the mutants
+    /// PullBeforeSeal and PullAfterRelease.
     /// </summary>
     public virtual bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
         !placement.IsSuspended
@@ -21,15 +22,17 @@ internal class MoveRules
         && placement.Map.Shards[shard].Epoch == moveEpoch;
 
     /// <summary>
-    /// Returns the record that the target cell continues with. It keeps the deduplication list, or the purge watermark if the key
-    /// is absent. Mutation tests cover this rule with the mutants PullDropsDedupList and PullDropsPurgeWatermark.
+    /// Returns the record that the target cell uses after fetching a key from the source cell. It keeps the deduplication list,
+    /// or the purge watermark if the key is absent. Mutation tests cover this rule with the mutants PullDropsDedupList and
+    /// PullDropsPurgeWatermark.
     /// </summary>
     public virtual Record AdoptPulled(Record pulled, RecordVersion purgeWatermark) =>
         pulled.Exists ? pulled : Record.Absent(purgeWatermark);
 
     /// <summary>
-    /// Returns true if a write may skip reading the key. Only a pull proves that a quorum of the source cell has stopped serving
-    /// the shard. Mutation tests cover this rule with the mutant BlindWriteWhileImporting.
+    /// Returns true if a write may skip reading the key. This is not allowed during an import, because only a read from the
+    /// source cell proves that a quorum of that cell has stopped serving the shard. Mutation tests cover this rule with the
+    /// mutant BlindWriteWhileImporting.
     /// </summary>
     public virtual bool AllowsBlindWrites(ShardRole role) => role != ShardRole.Importing;
 
@@ -40,8 +43,8 @@ internal class MoveRules
     public virtual bool ProvesAbsence(ShardRole role) => role != ShardRole.Importing;
 
     /// <summary>
-    /// Returns true if tombstones may be purged. After a purge, a pull would restore the deleted value. Mutation tests cover this
-    /// rule with the mutant PurgeWhileImporting.
+    /// Returns true if tombstones may be purged. During an import, a purged key would be fetched from the source cell again,
+    /// which would restore the deleted value. Mutation tests cover this rule with the mutant PurgeWhileImporting.
     /// </summary>
     public virtual bool AllowsPurge(ShardRole role) => role != ShardRole.Importing;
 
@@ -58,22 +61,22 @@ internal class MoveRules
     public virtual bool IsFromEarlierMove(RecordVersion version, uint arrivalEpoch) => version.Ballot.Epoch < arrivalEpoch;
 
     /// <summary>
-    /// Returns the purge watermark of a shard that has arrived. The copy omits tombstones, so their request IDs are lost as in a
-    /// purge. Mutation tests cover this rule with the mutant ArrivalWithoutPurgeWatermark.
+    /// Returns the initial purge watermark of a shard that has moved to this cell. A move does not copy tombstones, so their
+    /// request IDs are lost as in a purge. Mutation tests cover this rule with the mutant ArrivalWithoutPurgeWatermark.
     /// </summary>
     public virtual RecordVersion GetArrivalWatermark(uint arrivalEpoch) => new(new Ballot(arrivalEpoch, 0, 0, 0), 0);
 
     /// <summary>
-    /// Returns true if a replica's page must make the reader fetch a key with a get, because another cell serves the key.
-    /// Mutation tests cover this rule with the mutant SealedRecordIsDecided.
+    /// Returns true if a range read must fetch a key with a get instead of using this replica's record, because another cell now
+    /// serves the key. Mutation tests cover this rule with the mutant SealedRecordIsDecided.
     /// </summary>
     public virtual bool IsUndecidedInPage(ShardRole role, Record record) =>
         role is ShardRole.Exporting or ShardRole.Absent && !record.IsTombstone;
 
     /// <summary>
-    /// Returns true if the source may send a record in an Ingest. All ingested copies of a key have one version, so every sender
-    /// must find the same record. A lock must reach the change logs, and a lease must be measured from a pull. Mutation tests
-    /// cover this rule with the mutant IngestUndecided.
+    /// Returns true if the source cell may copy a record in bulk with an Ingest. The record must be committed, because all copies
+    /// of a key get the same version. The target fetches records with a lock or a lease individually, so that the lock appears in
+    /// its change logs and the lease is timed from that fetch. Mutation tests cover this rule with the mutant IngestUndecided.
     /// </summary>
     public virtual bool CanIngest(Record record, bool isDecided) =>
         isDecided && record is { Value: not null, Lock: null, LeaseMs: 0 };
@@ -96,8 +99,9 @@ internal class MoveRules
         record.WithVersion(new RecordVersion(new Ballot(moveEpoch, 0, 0, 0), 1));
 
     /// <summary>
-    /// Returns true if a replica stores an ingested record as accepted. Any other version stems from a pull or a later write, and
-    /// is at least as new. Mutation tests cover this rule with the mutant IngestOverwrites.
+    /// Returns true if a replica may store a record from the source cell as accepted. A stored record with another version is
+    /// kept, because it was fetched from the source or written later, and so is at least as new. Mutation tests cover this rule
+    /// with the mutant IngestOverwrites.
     /// </summary>
     public virtual bool StoresIngested(RecordVersion stored, RecordVersion ingested) => stored.IsNone || stored == ingested;
 

@@ -6,28 +6,30 @@ namespace Firecloud.Protocol.Safety;
 internal class PageRules
 {
     /// <summary>
-    /// Returns true if a shard's list of backups permits the collector to read a root. A restore that is registered now may
-    /// commit a root for the listed pages after that read. Mutation tests cover this rule with the mutant
-    /// CollectorSkipsFirstBackupCheck.
+    /// Returns true if the garbage collector may read a tree's root, which requires that no backup or restore is running in the
+    /// shard. A running restore could later commit a root that refers to pages that appear to be garbage. Mutation tests cover
+    /// this rule with the mutant CollectorSkipsFirstBackupCheck.
     /// </summary>
     public virtual bool AllowsRootRead(byte[]? backups) => backups is null;
 
     /// <summary>
-    /// Returns the operation with which the collector reads a root. It waits for a lock, whose holder may have written listed
-    /// pages. Mutation tests cover this rule with the mutant CollectorIgnoresLock.
+    /// Returns the operation with which the garbage collector reads a tree's root. The read waits if the key is locked, because
+    /// the transaction may have written pages that the root does not refer to yet. Mutation tests cover this rule with the mutant
+    /// CollectorIgnoresLock.
     /// </summary>
     public virtual Operation CreateRootRead() => Operation.Get;
 
     /// <summary>
-    /// Returns true if a shard's list of backups permits the collector to use the root that it has read. A backup that is
-    /// registered now may have read an earlier root. Mutation tests cover this rule with the mutant
+    /// Returns true if the garbage collector may delete unreachable pages, which requires that no backup is running in the shard.
+    /// A running backup may still need the pages of an earlier root. Mutation tests cover this rule with the mutant
     /// CollectorSkipsSecondBackupCheck.
     /// </summary>
     public virtual bool AllowsDeletion(byte[]? backups) => backups is null;
 
     /// <summary>
-    /// Returns true if a walk has found every reachable page. The children of an interior page that another collector has deleted
-    /// may still be in use. Mutation tests cover this rule with the mutant CollectorSkipsMissingPage.
+    /// Returns true if a traversal of a tree has found every reachable page. If another garbage collector has deleted an interior
+    /// page, the traversal misses that page's children, which may still be in use. Mutation tests cover this rule with the mutant
+    /// CollectorSkipsMissingPage.
     /// </summary>
     public virtual bool IsWalkComplete(int unreadablePages) => unreadablePages == 0;
 }

@@ -12,8 +12,9 @@ internal class SuspensionRules
     public virtual bool ReplacesLostCell(ulong declaredClusterId) => declaredClusterId != 0;
 
     /// <summary>
-    /// Returns true if a forced recovery may have forgotten a move. It may also have forgotten that other cells exist. Mutation
-    /// tests cover this rule with the mutant ServeAfterForcedRecovery.
+    /// Returns true if a forced recovery may have lost the record of a shard move. This is possible even if the map lists no
+    /// other cell, because the list of cells may be outdated too. Mutation tests cover this rule with the mutant
+    /// ServeAfterForcedRecovery.
     /// </summary>
     public virtual bool MayHaveForgottenMove(Placement placement, ulong declaredClusterId) =>
         declaredClusterId != 0 || placement.OtherCells.Any();

@@ -19,8 +19,8 @@ internal class TransactionRules
     public virtual bool IsBlocked(Record record, Operation operation) => record.Lock is not null;
 
     /// <summary>
-    /// Returns true if a replica's page must make the reader fetch a key with a get, because the value of a locked record may be
-    /// outdated. Mutation tests cover this rule with the mutant RangeReadsLocked.
+    /// Returns true if a range read must fetch a key with a get, because the value of a locked record may be outdated. Mutation
+    /// tests cover this rule with the mutant RangeReadsLocked.
     /// </summary>
     public virtual bool IsUndecidedInPage(Record record) => record.Lock is not null;
 
@@ -36,46 +36,51 @@ internal class TransactionRules
     /// </summary>
     public virtual Record Rewrite(Record record, RecordVersion version) => record.WithVersion(version);
 
-    /// <summary>Returns true if a Finish applies to a lock. Mutation tests cover this rule with the mutant FinishAny.</summary>
+    /// <summary>
+    /// Returns true if a lock belongs to the given transaction attempt, which may then release it. Mutation tests cover this rule
+    /// with the mutant FinishAny.
+    /// </summary>
     public virtual bool IsLockOf(TransactionLock held, TransactionId id) => held.Id == id;
 
     /// <summary>
-    /// Returns the number of a slot's next attempt, which must be new. Mutation tests cover this rule with the mutant SameId.
+    /// Returns the number of the next transaction attempt that uses a commit slot. Numbers must never be reused. Mutation tests
+    /// cover this rule with the mutant SameId.
     /// </summary>
     public virtual ulong GetNextAttempt(ulong lastAttempt) => lastAttempt + 1;
 
     /// <summary>
-    /// Returns true if a slot's commit belongs to an attempt. Mutation tests cover this rule with the mutant AnyDecision.
+    /// Returns true if the commit that a commit slot records belongs to the given transaction attempt. Mutation tests cover this
+    /// rule with the mutant AnyDecision.
     /// </summary>
     public virtual bool IsCommitOf(ulong committedAttempt, TransactionId id) => committedAttempt == id.Attempt;
 
     /// <summary>
-    /// Returns true if a slot shows the outcome of an unknown commit. A deleted slot may have held the commit. Mutation tests
-    /// cover this rule with the mutant DeletedSlotIsAborted.
+    /// Returns true if a commit slot reveals whether a transaction has committed. A deleted slot does not, because it may have
+    /// recorded the commit. Mutation tests cover this rule with the mutant DeletedSlotIsAborted.
     /// </summary>
     public virtual bool ShowsOutcome(byte[]? slotValue) => slotValue is not null;
 
     /// <summary>
-    /// Creates the operation that deletes an idle slot, unless it has received another commit. Mutation tests cover this rule
-    /// with the mutant BlindSlotDeletion.
+    /// Creates the operation that deletes an idle commit slot, unless another transaction has since committed in it. Mutation
+    /// tests cover this rule with the mutant BlindSlotDeletion.
     /// </summary>
     public virtual Operation CreateSlotDeletion(RecordVersion version) => Operation.CompareAndSet(version, null);
 
     /// <summary>
-    /// Returns the ID of a restored tree. It must be new, because a collector may be about to delete the pages of any earlier
-    /// one. Mutation tests cover this rule with the mutant RestoreKeepsTreeId.
+    /// Returns the ID of a restored tree. It must be new, because the garbage collector may be about to delete the pages of any
+    /// earlier tree. Mutation tests cover this rule with the mutant RestoreKeepsTreeId.
     /// </summary>
     public virtual UInt128 GetRestoredTreeId(UInt128 random) => random | 1;
 
     /// <summary>
-    /// Returns true if the entry of a restore has been in a list of backups without interruption. Mutation tests cover this rule
-    /// with the mutant RestoreWithoutVerification.
+    /// Returns true if a restore has stayed registered in a shard's list of running backups without interruption. Mutation tests
+    /// cover this rule with the mutant RestoreWithoutVerification.
     /// </summary>
     public virtual bool IsStillRegistered((Guid Id, int Attempt) found, (Guid Id, int Attempt) added) => found == added;
 
     /// <summary>
-    /// Returns the name of a new slot in the shard of a key, so that a transaction needs no other cell than those of its keys.
-    /// Mutation tests cover this rule with the mutant SlotInRandomCell.
+    /// Returns the name of a new commit slot in the shard of a key, so that a transaction needs no other cell than those of its
+    /// keys. Mutation tests cover this rule with the mutant SlotInRandomCell.
     /// </summary>
     public virtual UInt128 GetSlotName(Key key, UInt128 random) => ((UInt128)key.ShardHash << 96) | (random << 32 >> 32);
 }

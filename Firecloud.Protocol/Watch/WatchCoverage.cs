@@ -38,7 +38,10 @@ internal sealed class WatchCoverage
         _tokens = resumeAfter.ToDictionary(part => part.Cell, part => part.Token);
     }
 
-    /// <summary>Gets a value indicating whether a full read only reports a gap, and lists no keys.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the watcher only reports a gap after missing changes, instead of reading all its keys
+    /// again.
+    /// </summary>
     public bool OnlyChanges { get; init; }
 
     /// <summary>Gets a value indicating whether the watcher has read its keys or has resumed from a token.</summary>
@@ -90,7 +93,8 @@ internal sealed class WatchCoverage
         var hasGap = WatchReader.RequiresFullRead(response);
         var (changes, keysToRead) = reader.ProcessResponse(response, arrivedMs, needsValue);
         OnResponse(cell, response.Fingerprint, hasGap);
-        // The listing may have to wait for another cell. The new channel must not report older states in the meantime.
+        // Record the full read before it starts, because it may have to wait for another cell. This prevents the restarted watch
+        // from reporting older states in the meantime.
         if (hasGap && !OnlyChanges)
             reader.OnListed(nowMs);
         return (
@@ -130,7 +134,7 @@ internal sealed class WatchCoverage
     public bool OnFullRead()
     {
         Invariant.That(IsCovered || OnlyChanges);
-        // After a move, the previous cell of a key may have reported a newer state than its next cell has buffered.
+        // After a shard move, the target cell may still deliver a state that is older than one that the source has reported.
         var maySeeOlderStates = HasMoved || _isPartial || !OnlyChanges;
         (_read, HasUnreportedGap, _isPartial) = ((_map, _expected), false, !IsCovered);
         _tokens.Clear();

@@ -247,7 +247,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var tailed = WatchQuorumMembers & responding;
         var suspension = _configuration.Placement.SuspensionReason;
         var hasNoQuorum = nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding);
-        // A single key can be unreadable, because a transaction of an unavailable cell has locked it.
+        // Failing reads reject only the watchers of the affected keys. A single key can be unreadable, because a transaction of
+        // an unavailable cell has locked it.
         var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {

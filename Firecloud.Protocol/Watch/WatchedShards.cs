@@ -13,13 +13,14 @@ internal static class WatchedShards
     /// <summary>The fingerprint of a cell that serves all watched shards, none of which has ever moved.</summary>
     public const ulong Unmoved = 0;
 
-    /// <summary>Returns a value that identifies the watched shards that a cell serves, and the moves that brought them.</summary>
+    /// <summary>Returns a hash of the watched shards that a cell serves and of the epochs in which they moved there.</summary>
     /// <param name="map">The cluster map, or null if a client has not connected yet.</param>
     /// <param name="cell">The number of the cell.</param>
     /// <param name="key">The watched key, or null for a watch of a prefix, which covers all shards.</param>
     public static ulong GetFingerprint(ClusterMap? map, int cell, Key? key)
     {
-        // A loss of state changes keys without any log entry. A cluster with only one cell reveals it through new logs.
+        // Include the cell's incarnation, because a loss of state changes keys without any log entry. With only one cell,
+        // watchers detect the loss from the new log IDs instead.
         var incarnation = map is { Cells.Count: > 1 } ? Math.Max(1, map.FindCell(cell)?.Incarnation ?? 0) : 1;
         if (map is null || (cell == 0 && incarnation == 1 && GetShards(map, key).All(shard => map.Shards[shard].Epoch == 0)))
             return Unmoved;
@@ -29,7 +30,8 @@ internal static class WatchedShards
         {
             writer.WriteInt32(shard);
             writer.WriteVarint(map.Shards[shard].Epoch); // The epoch reveals that a shard has moved away and back.
-            // The end of an import counts as a change. Until then, a pull can complete a write that no change log reports.
+            // Change the fingerprint when an import ends, so that watchers read their keys again. During the import, fetching a
+            // record from the source cell can complete a write that no change log reports.
             writer.WriteByte(map.Shards[shard].Source is null ? (byte)0 : (byte)1);
         }
         return XxHash3.HashToUInt64(writer.WrittenSpan, seed: cell) | 1;

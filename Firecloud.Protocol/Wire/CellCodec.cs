@@ -72,8 +72,8 @@ internal static class CellCodec
         }
         var ids = cells.Select(cell => cell.Id).ToHashSet();
         var map = new ClusterMap(clusterId, cells, shards) { Balancer = balancer };
-        // The map of a new cell does not list cell 0 until the cell has received the cluster's map. A move of the pinned shard
-        // would make the replicas erase their configuration record.
+        // Cell 0 may be missing from the map of a new cell that has not received the cluster's map yet. The pinned shard must
+        // never move, because the replicas would then erase their configuration record.
         var isValid =
             cells.Zip(cells.Skip(1)).All(pair => pair.First.Id < pair.Second.Id)
             && ids.Contains(own)
@@ -176,7 +176,7 @@ internal static class CellCodec
             ReplicaCodec.ReadCrashVector(ref reader)
         );
 
-    /// <summary>Encodes the result of a pull, which the reply carries as its value.</summary>
+    /// <summary>Encodes a record that the target cell of a shard move has requested. The reply carries it as its value.</summary>
     public static byte[] EncodePulled(Record record, RecordVersion purgeWatermark)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0, (int)record.SizeInBytes);

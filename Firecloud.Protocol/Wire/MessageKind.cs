@@ -180,7 +180,10 @@ internal enum MessageKind : byte
     /// <summary>The acknowledgement of published messages. See <see cref="Messages.PublishAck"/>.</summary>
     PublishAck = 47,
 
-    /// <summary>The response to messages for another run of a member. See <see cref="Messages.PublishRejection"/>.</summary>
+    /// <summary>
+    /// The response to published messages that were not accepted, for example after a restart. See
+    /// <see cref="Messages.PublishRejection"/>.
+    /// </summary>
     PublishRejection = 48,
 
     /// <summary>A command that changes the cluster map. See <see cref="Messages.CellRequest"/>.</summary>
@@ -195,7 +198,7 @@ internal enum MessageKind : byte
     /// <summary>A part of the subscriptions at a member. See <see cref="Messages.SubscriptionReport"/>.</summary>
     SubscriptionReport = 52,
 
-    /// <summary>A request for a pass of the slot cleaner. See <see cref="Messages.CleanupRequest"/>.</summary>
+    /// <summary>A request for the deletion of idle commit slots. See <see cref="Messages.CleanupRequest"/>.</summary>
     CleanupRequest = 53,
 
     /// <summary>A request for one cell's part of a range. See <see cref="Messages.CellRangeRequest"/>.</summary>

@@ -21,7 +21,8 @@ internal static class KeyHash
         return tag.Length == key.Length ? hash : (XxHash3.HashToUInt64(tag) >> 32 << 32) | (uint)hash;
     }
 
-    // Redis's rule: the bytes between the first '{' and the next '}' if there are any, and otherwise the whole key.
+    // Returns the hash tag as Redis defines it: the bytes between the first '{' and the next '}', or the whole key if there are
+    // no such bytes.
     private static ReadOnlySpan<byte> GetTag(ReadOnlySpan<byte> key)
     {
         var start = key.IndexOf((byte)'{') + 1;

@@ -42,17 +42,24 @@ internal sealed record KeyInterval(byte[] Start, byte[]? End)
         return new KeyInterval(start, end) is { IsEmpty: false } both ? both : null;
     }
 
-    /// <summary>Returns the part of this interval that a read reaches after a key, or null if no part remains.</summary>
+    /// <summary>
+    /// Returns the part of this interval that follows a key in the read direction, or null if that part is empty.
+    /// </summary>
     public KeyInterval? After(ReadOnlySpan<byte> key, bool isReverse) =>
         Intersect(isReverse ? new([], key.ToArray()) : new([.. key, 0], null));
 
-    /// <summary>Returns the part of this interval that a read reaches after another interval, or null if none remains.</summary>
+    /// <summary>
+    /// Returns the part of this interval that follows another interval in the read direction, or null if that part is empty.
+    /// </summary>
     public KeyInterval? After(KeyInterval other, bool isReverse) =>
         isReverse ? Intersect(new([], other.Start))
         : other.End is null ? null
         : Intersect(new(other.End, null));
 
-    /// <summary>Returns the part of this interval that a read has covered with one of its keys, or all of it for null.</summary>
+    /// <summary>
+    /// Returns the part of this interval up to and including a key in the read direction, or the whole interval if the key is
+    /// null.
+    /// </summary>
     public KeyInterval Through(Key? last, bool isReverse) =>
         last is not { } key ? this
         : isReverse ? new(key.Bytes, End)

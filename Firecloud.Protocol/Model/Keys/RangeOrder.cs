@@ -17,7 +17,7 @@ internal readonly record struct RangeOrder(bool IsReverse, bool IsByLeaf, int Sh
 
     public bool Contains(KeyInterval? interval, Key key) => interval is not null && interval.Contains(GetPosition(key));
 
-    /// <summary>Returns the part of an interval that a read reaches after a key, or null if no part remains.</summary>
+    /// <summary>Returns the part of an interval that follows a key in this order, or null if that part is empty.</summary>
     public KeyInterval? After(KeyInterval interval, Key key) => interval.After(GetPosition(key), IsReverse);
 
     private byte[] GetPosition(Key key) => IsByLeaf ? LeafOrder.GetPosition(key, Shards) : key.Bytes;

@@ -7,7 +7,10 @@ internal static class TransactionKeys
 {
     private const int SlotNameBytes = 16;
 
-    /// <summary>Gets the prefix of the commit slots. The name of a slot starts with its <see cref="Key.ShardHash"/>.</summary>
+    /// <summary>
+    /// Gets the prefix of the commit slots, which are the keys that store the outcomes of transactions. The name of a slot starts
+    /// with its <see cref="Key.ShardHash"/>.
+    /// </summary>
     public static ReadOnlySpan<byte> SlotPrefix => "\0firecloud\0txn\0"u8;
 
     private static ReadOnlySpan<byte> BackupListName => "backups"u8;

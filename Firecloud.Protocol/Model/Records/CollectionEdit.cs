@@ -201,7 +201,7 @@ internal static class CollectionEdit
         return changes;
     }
 
-    // An increment by 0 is written, because only a write records the numeric result for a retry.
+    // An increment by 0 counts as an update, because only a write stores the result that a retry must return.
     private static bool MayUpdate(double current, double score, ScoreOptions options) =>
         !options.HasFlag(ScoreOptions.OnlyAdd)
         && (score > current || !options.HasFlag(ScoreOptions.OnlyGreater))

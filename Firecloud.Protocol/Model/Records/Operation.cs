@@ -39,7 +39,7 @@ internal enum OperationKind : byte
     /// <summary>Removes a transaction's lock. See <see cref="TransactionStep.CreateFinish"/>.</summary>
     Finish = 11,
 
-    /// <summary>Reads the record of a sealed shard for the cell that imports it. See <see cref="Operation.Pull"/>.</summary>
+    /// <summary>Reads a key's record from the source cell of a shard move. See <see cref="Operation.Pull"/>.</summary>
     Pull = 12,
 }
 
@@ -49,7 +49,7 @@ internal enum OperationKind : byte
 /// </summary>
 internal record Operation
 {
-    private readonly object? _expectedVersion; // Gets and puts have no such version, so it is boxed.
+    private readonly object? _expectedVersion; // Boxed to save space, because gets and puts do not use it.
 
     /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
@@ -84,7 +84,7 @@ internal record Operation
         init => _expectedVersion = value == default ? null : value;
     }
 
-    /// <summary>Gets the amount that an increment adds, or the epoch of the move to which a pull belongs.</summary>
+    /// <summary>Gets the amount that an increment adds. For a Pull operation, gets the epoch of the shard move.</summary>
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
@@ -214,13 +214,18 @@ internal record Operation
     /// <summary>Gets the operation that reads the value of a key.</summary>
     public static Operation Get { get; } = new() { Kind = OperationKind.Get };
 
-    /// <summary>Gets the operation with which an <see cref="UnknownWrite"/> is fenced. Its condition never holds.</summary>
+    /// <summary>
+    /// Gets a no-op write that prevents an <see cref="UnknownWrite"/> from taking effect later. It is a compare-and-set whose
+    /// condition never holds.
+    /// </summary>
     public static Operation Fence { get; } = CompareAndSet(RecordVersion.Unmatchable, null);
 
     /// <summary>Gets a value indicating whether the operation is a compare-and-set that can never change a value.</summary>
     public bool IsFence => Kind == OperationKind.CompareVersionAndSet && ExpectedVersion == RecordVersion.Unmatchable;
 
-    /// <summary>Creates an operation that reads a key's record in the cell that sealed its shard in the given epoch.</summary>
+    /// <summary>
+    /// Creates an operation that reads a key's record from the source cell of the shard move in the given epoch.
+    /// </summary>
     public static Operation Pull(uint moveEpoch) => new() { Kind = OperationKind.Pull, Delta = moveEpoch };
 
     /// <summary>Creates an operation that sets the value of a key and optionally returns the previous value.</summary>

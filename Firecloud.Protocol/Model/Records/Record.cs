@@ -18,7 +18,10 @@ internal enum Outcome : byte
     /// <summary>A step of a transaction was not executed, because an older transaction has locked the key.</summary>
     Conflict = 5,
 
-    /// <summary>Nothing was changed, because the collection is or would become a tree, whose pages an owner cannot use.</summary>
+    /// <summary>
+    /// Nothing was changed, because the collection is or would become a B+-tree, which the shard owner cannot edit in a
+    /// single-key operation.
+    /// </summary>
     NeedsTree = 6,
 }
 
@@ -68,8 +71,8 @@ internal sealed class Record
     }
 
     /// <summary>
-    /// Gets the version at which the holder acquired a distributed lock that it has renewed since, or
-    /// <see cref="RecordVersion.None"/> for any other record. It keeps the holder's fencing token stable.
+    /// Gets the version at which a distributed lock was acquired, so that renewals keep the fencing token. The value is
+    /// <see cref="RecordVersion.None"/> unless the record is a renewed lock.
     /// </summary>
     public RecordVersion Acquired
     {
@@ -202,8 +205,8 @@ internal sealed class Record
     public bool IsTombstone => Exists && Value is null && Lock is null;
 
     /// <summary>
-    /// Gets a value indicating whether the record is a tombstone that an expiration created. Every other change comes from a
-    /// request, which is either in the deduplication list or at or below its watermark.
+    /// Gets a value indicating whether the record is a tombstone that an expiration created. Unlike a delete, an expiration has
+    /// no entry in the deduplication list although its version is above the list's watermark.
     /// </summary>
     public bool IsExpiryTombstone
     {

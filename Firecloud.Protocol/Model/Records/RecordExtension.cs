@@ -30,7 +30,7 @@ internal readonly record struct RecordExtension(
     /// <summary>Returns the extension of a record.</summary>
     public static RecordExtension From(Record record) => new(record.ValueKind, record.PreviousKind, record.Lock, record.Acquired);
 
-    /// <summary>Reads the byte and the fields that it announces.</summary>
+    /// <summary>Reads the flags byte and the optional fields that follow it.</summary>
     /// <exception cref="MalformedBytesException">A type is not known, or a field is invalid.</exception>
     public static RecordExtension Read(ref ByteReader reader)
     {
@@ -43,7 +43,7 @@ internal readonly record struct RecordExtension(
         );
     }
 
-    /// <summary>Writes the byte and the fields that it announces if <see cref="IsNeeded"/> is true.</summary>
+    /// <summary>Writes the flags byte and the optional fields if <see cref="IsNeeded"/> is true.</summary>
     public void WriteIfNeeded(ByteWriter writer)
     {
         if (!IsNeeded)

@@ -26,7 +26,10 @@ internal readonly record struct TransactionId(UInt128 Slot, ulong Attempt)
 /// <param name="TimeoutMs">How long other requests wait before the owner resolves the lock, in milliseconds.</param>
 internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersion, long Priority, int TimeoutMs)
 {
-    /// <summary>The highest <see cref="TimeoutMs"/> with few keys. It leaves time to resolve a lock within one second.</summary>
+    /// <summary>
+    /// The maximum <see cref="TimeoutMs"/> of a transaction with few keys. It is low enough that an abandoned lock can be
+    /// resolved within one second.
+    /// </summary>
     public const int MaxBaseTimeoutMs = 750;
 
     /// <summary>The highest <see cref="TimeoutMs"/>, which only a transaction with thousands of keys needs.</summary>
@@ -41,10 +44,10 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     /// <summary>Gets the owner's wall-clock time when it added the lock, in Unix milliseconds.</summary>
     public long WallMs { get; init; }
 
-    /// <summary>Gets the time from which replicas report the lock to the owner, in Unix milliseconds.</summary>
+    /// <summary>Gets the time from which replicas report the lock to the shard owner as overdue, in Unix milliseconds.</summary>
     public long OverdueAt => WallMs + TimeoutMs;
 
-    /// <summary>Reads a lock. A client may have supplied the bytes, so the values are moved into their ranges.</summary>
+    /// <summary>Reads a lock. Out-of-range values are clamped, because a client may have supplied the bytes.</summary>
     public static TransactionLock Read(ref ByteReader reader)
     {
         var id = TransactionId.Read(ref reader);
@@ -57,7 +60,7 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     public void Write(ByteWriter writer)
     {
         Id.Write(writer);
-        writer.WriteVersionOfAnyMember(SlotVersion); // A client has chosen this version.
+        writer.WriteVersionOfAnyMember(SlotVersion); // A client supplied this version, so its member may not exist.
         writer.WriteSigned(Priority);
         writer.WriteInt32(TimeoutMs);
         writer.WriteVersion(Version);

@@ -78,7 +78,7 @@ internal sealed record TransactionStep
         : null;
 }
 
-/// <summary>The state that a committed transaction gives to one key.</summary>
+/// <summary>The write of a committed transaction to one key.</summary>
 /// <param name="Key">The key.</param>
 /// <param name="Version">The version of the key's lock, which becomes the version of the value.</param>
 /// <param name="Value">The new value, or null to delete the key.</param>

@@ -4,7 +4,9 @@ namespace Firecloud.Protocol.Model;
 /// <param name="Keys">The number of keys that have a value.</param>
 /// <param name="Expiring">The number of keys whose value has an expiration time.</param>
 /// <param name="Locked">The number of keys that a transaction has locked, with or without a value.</param>
-/// <param name="Digest">The combined digests of the records that have a value. Replicas with the same values agree in it.</param>
+/// <param name="Digest">
+/// The combined digests of the records that have a value. Replicas with the same values have the same digest.
+/// </param>
 internal readonly record struct KeyTotals(long Keys, long Expiring, long Locked, ulong Digest)
 {
     public static KeyTotals Read(ref ByteReader reader) =>

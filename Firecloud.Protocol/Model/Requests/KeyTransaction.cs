@@ -37,7 +37,9 @@ internal sealed class KeyTransaction
     /// </summary>
     public bool HasChanges { get; private set; }
 
-    /// <summary>Gets or sets the tree for which the current value is only a placeholder, or null.</summary>
+    /// <summary>
+    /// Gets or sets the root of the modified B+-tree, or null. While it is set, the current value is only a placeholder.
+    /// </summary>
     public TreeRoot? ChangedTree { get; set; }
 
     /// <summary>Gets a value indicating whether the key has a value neither before nor after the operations.</summary>

@@ -51,7 +51,7 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// <summary>The result of an operation or a transaction that has taken effect.</summary>
     public static readonly OperationResult Applied = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
-    private readonly object? _lastDeletion; // Few results have this version, so it is boxed.
+    private readonly object? _lastDeletion; // Boxed to save space, because few results use it.
 
     /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }

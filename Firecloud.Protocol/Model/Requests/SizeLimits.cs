@@ -54,7 +54,8 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         : ReservedKeys.Error;
 
     /// <summary>
-    /// Gets the maximum encoded size of a transaction's writes, in bytes. A record can already hold two values.
+    /// Gets the maximum encoded size of a transaction's writes, in bytes. The writes are stored in one record, and any record can
+    /// be as large as two values (current and previous).
     /// </summary>
     internal long MaxCommitBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
 

@@ -9,6 +9,8 @@ namespace Firecloud.Protocol.Model;
 /// </param>
 internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IReadOnlyList<Member>> Responsive)
 {
-    /// <summary>Gets the reason why each other cell is suspended or contradicts the map. A sound cell has null.</summary>
+    /// <summary>
+    /// Gets the reason why each other cell is suspended or contradicts the map. The entry of a healthy cell is null.
+    /// </summary>
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
 }

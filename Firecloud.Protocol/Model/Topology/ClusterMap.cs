@@ -61,12 +61,12 @@ internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source
     public static readonly ShardLocation Initial = new(0, 0);
 
     /// <summary>
-    /// Gets the epoch in which the cell reclaimed the shard after losing state, or 0. This supersedes any seal that the cell has
-    /// forgotten and that no other cell had merged.
+    /// Gets the epoch in which the cell reclaimed the shard after losing state, or 0. Reclaiming cancels any move of the shard
+    /// that the cell started before the loss and that no other cell learned of.
     /// </summary>
     public uint ReclaimEpoch { get; init; }
 
-    /// <summary>Gets the epoch of the last seal or reclaim.</summary>
+    /// <summary>Gets the epoch in which the shard was last moved, or reclaimed after a loss of state.</summary>
     public uint LastEpoch => Math.Max(Epoch, ReclaimEpoch);
 
     /// <summary>Returns true if this location belongs to a later move or reclaim, or to a later step of the same move.</summary>
@@ -149,7 +149,9 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
             Shards = [.. Shards.Select(shard => shard.Source?.Cell == source ? shard with { Source = null } : shard)],
         };
 
-    /// <summary>Returns a copy in which a cell has reclaimed the movable shards that it serves.</summary>
+    /// <summary>
+    /// Returns a copy in which a cell that has lost state reasserts its ownership of the movable shards that it serves.
+    /// </summary>
     public ClusterMap Reclaim(int cell, uint epoch) =>
         this with
         {

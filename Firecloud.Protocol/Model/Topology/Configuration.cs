@@ -93,13 +93,13 @@ internal sealed class Configuration
     /// <summary>Gets the cell of these members and the cluster map. By default, they are cell 0 and serve all shards.</summary>
     public Placement Placement => StoredPlacement ?? (field ??= new Placement(0, ClusterMap.Create(0, 0, this)));
 
-    /// <summary>Gets the placement as it is encoded. Null stands for the default, which follows from the members.</summary>
+    /// <summary>Gets the placement to serialize, or null for the default, in which these members serve all shards.</summary>
     public Placement? StoredPlacement { get; private init; }
 
     /// <summary>Returns the cluster ID that all cells share, or the given ID of this cell if the cluster map has none.</summary>
     public ulong GetClusterId(ulong ownId) => StoredPlacement?.Map.ClusterId is > 0 and var id ? id : ownId;
 
-    /// <summary>Returns what these members do with a shard.</summary>
+    /// <summary>Returns the role of this configuration's cell for a shard.</summary>
     public ShardRole GetRole(int shard) => Placement.GetRole(shard);
 
     /// <summary>Returns the shards that only other cells store.</summary>
@@ -152,7 +152,7 @@ internal sealed class Configuration
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
     /// <param name="candidates">The candidates for the next owner.</param>
     internal int GetOwner(int shard, Ballot highest, MemberSet candidates) =>
-        // No coordinator holds a ballot of round 0, such as that of an ingested record.
+        // Ignore round 0, which has no owner. It occurs, for example, in records that were copied from another cell.
         highest.Epoch == Epoch
         && highest.Round > 0
             ? highest.Node

@@ -9,7 +9,9 @@ internal enum ShardRole : byte
     /// <summary>The cell serves the shard, but must pull a missing record from the previous cell.</summary>
     Importing,
 
-    /// <summary>The cell has sealed the shard. It keeps the records until the next cell has copied them.</summary>
+    /// <summary>
+    /// The shard is moving away. The cell no longer serves it, but keeps the records until the target cell has copied them.
+    /// </summary>
     Exporting,
 
     /// <summary>The cell neither serves the shard nor needs its records.</summary>
@@ -31,7 +33,7 @@ internal enum PlacementStatus : byte
     /// <summary>The cell has skipped to a new epoch, and waits until all other cells have stored that epoch.</summary>
     Announcing = 4,
 
-    /// <summary>Like <see cref="Empty"/>, but the stores hold records from before a loss, which a restore would keep.</summary>
+    /// <summary>Like <see cref="Empty"/>, but the stores still hold stale records, which a restore would not remove.</summary>
     Outdated = 5,
 }
 
@@ -50,7 +52,7 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets a value indicating whether the cell neither serves nor moves shards.</summary>
     public bool IsSuspended => Status != PlacementStatus.Active || AwaitsRestore;
 
-    /// <summary>Gets a value indicating whether the cell's stores are not those with which it last served.</summary>
+    /// <summary>Gets a value indicating whether the cell has started with empty or stale stores.</summary>
     public bool IsEmptyOrOutdated => Status is PlacementStatus.Empty or PlacementStatus.Outdated;
 
     /// <summary>Gets a value indicating whether the cell has shards but not their records.</summary>
@@ -101,7 +103,10 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Returns true if the cell executes requests for a key of the given shard.</summary>
     public bool Serves(Key key, int shard) => (Map.Shards[shard].Cell == Cell && !IsSuspended) || key == ConfigurationRecord.Key;
 
-    /// <summary>Returns true if the cell has lost a shard, or imports it from a cell that may have lost it.</summary>
+    /// <summary>
+    /// Returns true if a backup may be restored into a shard. This is the case if the cell has lost the shard, or is importing it
+    /// from a cell that may have lost it.
+    /// </summary>
     public bool AcceptsRestore(int shard) =>
         Status == PlacementStatus.Active
         && Map.Shards[shard].Cell == Cell
@@ -135,10 +140,11 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Returns a placement whose map lists the members and votes of the given configuration for this cell.</summary>
     public Placement WithMembersOf(Configuration configuration)
     {
-        // An empty cell changes nothing, because its members may still return with their disks.
+        // A cell without its state leaves the map unchanged, because its members may still return with their disks.
         if (IsEmptyOrOutdated)
             return this;
-        // The listed epoch bounds the cell's versions, so that the cell can continue above them after losing its state.
+        // Also update the entry if its epoch has fallen far behind. After losing its state, the cell uses that epoch to choose a
+        // new one that is above all versions that it has assigned.
         var own = Map.FindCell(Cell)!;
         var isUnchanged =
             configuration.Epoch < own.Configuration.Epoch + (Epochs.ForcedRecoveryJump / 2)

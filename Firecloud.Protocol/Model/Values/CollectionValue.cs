@@ -90,7 +90,7 @@ internal static class CollectionValue
     public static CollectionMember CreateMember(ArraySegment<byte> name, ArraySegment<byte> field, ValueKind type) =>
         type == ValueKind.Hash ? new(name, 1) { Value = field } : new(name, ReadScore(field));
 
-    /// <summary>Returns the bytes that are stored with the name of a member.</summary>
+    /// <summary>Returns the bytes stored with a member's name: a hash field's value, a score, or nothing for a set.</summary>
     public static ArraySegment<byte> GetField(in CollectionMember member, ValueKind type) =>
         type switch
         {

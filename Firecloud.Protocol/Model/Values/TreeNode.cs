@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal sealed class TreeNode
 {
-    // A node is searched linearly, so these limits bound the cost of a forged one. A full page has less than half as many.
+    // A node is searched linearly, so these limits bound the cost of a forged node. A legitimate page stays below half of them.
     private const int MaxEntries = 4096;
     private const int MaxChildren = 1024;
 

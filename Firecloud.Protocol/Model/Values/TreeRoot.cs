@@ -10,10 +10,14 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     /// <summary>The maximum size of a root that has no inline node, in bytes.</summary>
     public const int MaxPagedBytes = 96;
 
-    /// <summary>The size above which the inline nodes of a root become pages, and a flat collection a tree, in bytes.</summary>
+    /// <summary>
+    /// The size in bytes above which a root's inline nodes move to pages, and above which a collection that is stored as one
+    /// value can become a tree.
+    /// </summary>
     public const int MaxInlineBytes = 16 << 10;
 
-    // A few large fields gain little from a tree, and a write at the owner takes fewer round trips.
+    // A collection with at most this many elements stays a single value while it fits. A few large elements gain little from a
+    // tree, and writing a single value takes fewer round trips.
     private const int MaxFlatElements = 64;
     private const int MaxHeight = 48;
 
@@ -91,7 +95,9 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
         return writer.ToArray();
     }
 
-    /// <summary>Returns the value that stands for a changed tree until its commit. It contains only the count.</summary>
+    /// <summary>
+    /// Returns a placeholder value for a modified tree that is not committed yet. It contains only the element count.
+    /// </summary>
     public byte[] CreatePlaceholder()
     {
         var value = new byte[MaxPagedBytes];
