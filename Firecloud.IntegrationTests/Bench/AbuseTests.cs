@@ -11,7 +11,7 @@ public sealed class AbuseTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task HttpConnection_acknowledges_data_only_until_it_vanishes(bool vanishes)
+    public async Task HttpConnection_stops_acknowledging_data_when_it_simulates_a_dead_client(bool vanishes)
     {
         const int tcpUserTimeout = 18;
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));

@@ -85,7 +85,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void Summary_names_the_node_and_needs_only_the_metrics_of_the_results_suite()
+    public void Summary_names_the_node_role_and_is_complete_with_only_the_results_suite()
     {
         var rows = ResultsBench.Suite.SelectRows(ResultsBench.Suite.Defaults, only: null);
         var samples = rows.SelectMany(row => row.Metrics).Distinct().ToDictionary(m => m, _ => ToSamples([1000, 3000, 2000]));

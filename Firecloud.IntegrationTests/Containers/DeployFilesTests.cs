@@ -59,7 +59,7 @@ public sealed class DeployFilesTests
     }
 
     [Fact]
-    public void Kubernetes_users_come_from_a_file_that_follows_the_secret()
+    public void Kubernetes_users_come_from_a_file_that_is_updated_when_the_secret_changes()
     {
         var secret = Items(StatefulSetSpec["template"]["spec"]["volumes"]).Single(v => Text(v["name"]) == "users")["secret"];
         var mount = (YamlMappingNode)Items(Container["volumeMounts"]).Single(v => Text(v["name"]) == "users");
@@ -68,7 +68,7 @@ public sealed class DeployFilesTests
             Items(Container["args"]).Select(Text)
         );
         Assert.DoesNotContain("subPath", mount.Children.Keys.Select(Text));
-        // The variable would override the file.
+        // This environment variable must be absent, because it would override the users in the file.
         Assert.DoesNotContain("FIRECLOUD__SECURITY__USERS", Items(Container["env"]).Select(v => Text(v["name"])));
     }
 

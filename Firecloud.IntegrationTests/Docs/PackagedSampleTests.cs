@@ -185,7 +185,8 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
             Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), app.Log);
     }
 
-    // A dependency on the pinned version would break Akka.Management in applications that start it themselves.
+    // The package must not depend on the Ceen.Httpd version that this repository pins, because that version would break
+    // applications that start Akka.Management themselves.
     [Fact]
     public void Discovery_package_does_not_raise_the_version_of_the_management_web_server()
     {

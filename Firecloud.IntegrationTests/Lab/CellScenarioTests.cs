@@ -23,7 +23,7 @@ public class CellScenarioTests
     }
 
     [Fact]
-    public void Report_counts_a_long_gap_only_for_a_client_of_a_healthy_cell()
+    public void Report_counts_a_long_availability_gap_only_for_a_client_of_a_healthy_cell()
     {
         CellClient[] clients = [new(0, null), new(1, null), new(1, Node: 2)];
         var trial = new Trial("trial", new Interval(0, 2_000_000), new Outage([0, 1, 2, 3], [0]), HealedUs: 1_000_000);

@@ -14,7 +14,7 @@ public class EnduranceTests
     [InlineData(Outcome.Done, false, true)]
     [InlineData(Outcome.Refused, true, false)]
     [InlineData(Outcome.Unknown, true, true)]
-    public void Data_set_checker_accepts_only_the_values_that_an_outcome_allows(Outcome outcome, bool allowsOld, bool allowsNew)
+    public void Data_set_checker_accepts_only_values_that_a_write_outcome_allows(Outcome outcome, bool allowsOld, bool allowsNew)
     {
         var checker = new DataSetChecker(2);
         checker.EndWrite(0, checker.BeginWrite(), outcome);
@@ -89,7 +89,7 @@ public class EnduranceTests
     [InlineData(0, 1, 15, "NOQUORUM", false)]
     [InlineData(0, 1, 15, "UNKNOWN", true)]
     [InlineData(2, 1, 15, "UNKNOWN", false)]
-    public void Client_error_is_explained_only_by_a_fault_that_permits_it(
+    public void Client_error_is_attributed_only_to_a_fault_that_can_cause_it(
         int killed,
         int node,
         int second,
@@ -110,7 +110,7 @@ public class EnduranceTests
     [InlineData("2026-01-01T00:00:15.000Z fail: replica[213] DIVERGENCE", false)]
     [InlineData("2026-01-01T00:00:15.000Z fail: gateway[0] NullReferenceException", false)]
     [InlineData("Unhandled exception.", false)]
-    public void Log_line_is_accepted_only_if_it_is_informational_or_explained(string line, bool expected)
+    public void Log_line_is_accepted_only_if_it_is_informational_or_has_a_known_cause(string line, bool expected)
     {
         RunEvent[] faults = [new(At(10), DateTime.MaxValue, EventKind.Fault, FaultInjector.Kill, "")];
         var warning = ErrorClassifier.ParseWarning(0, line);

@@ -10,7 +10,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Runs <c>firecloud dev</c> with the portable code. These tests must also pass on macOS and Windows.</summary>
+/// <summary>
+/// Runs <c>firecloud dev</c> without the Linux-specific code paths. These tests must also pass on macOS and Windows.
+/// </summary>
 public sealed class DevCommandTests
 {
     // The offset keeps the ports below those that FreePorts allocates.
@@ -36,7 +38,7 @@ public sealed class DevCommandTests
             var files = await Command.RunAsync(Command.Program("ls", "-l", $"/proc/{dev.Id}/fd"));
             Assert.DoesNotContain("timerfd", files.Output, StringComparison.Ordinal);
         }
-        // Windows can send Ctrl-C only to all processes of a console, which include the test runner.
+        // Skip this step on Windows, which can send Ctrl-C only to all processes of a console, including the test runner.
         if (!OperatingSystem.IsWindows())
             Assert.Equal(0, (await dev.TerminateAsync()).ExitCode);
     }
@@ -55,7 +57,7 @@ public sealed class DevCommandTests
             """;
         var config = pki.Write("dev.conf", settings.ReplaceLineEndings("\r\n"));
         var command = Dev("--config", config, "--data", Path.Combine(directory.Path, @"café data\new"));
-        // A node that searched its working directory for RocksDB would block on this pipe.
+        // Create a named pipe called librocksdb.so, which would block a node that loaded RocksDB from its working directory.
         command.WorkingDirectory = directory.Path;
         if (OperatingSystem.IsLinux())
             Assert.Equal(0, (await Command.RunAsync(Command.Program("mkfifo", $"{directory.Path}/librocksdb.so"))).ExitCode);

@@ -19,7 +19,7 @@ public sealed class LostCellRunbookTests : IDisposable
     [Theory]
     [InlineData(0, true)]
     [InlineData(1, true)]
-    public async Task Procedure_changes_only_the_keys_of_the_lost_cell(int lost, bool hasBackup)
+    public async Task Runbook_procedure_changes_only_the_keys_of_the_lost_cell(int lost, bool hasBackup)
     {
         var (savePartial, restore, acceptLoss, saveAll) = ReadCommands();
         await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, spares: 4);
@@ -95,8 +95,8 @@ public sealed class LostCellRunbookTests : IDisposable
     [Trait("Category", "Soak")]
     [InlineData(0)]
     [InlineData(1)]
-    public Task Procedure_without_a_backup_gives_up_only_the_keys_of_the_lost_cell(int lost) =>
-        Procedure_changes_only_the_keys_of_the_lost_cell(lost, hasBackup: false);
+    public Task Runbook_procedure_without_a_backup_loses_only_the_keys_of_the_lost_cell(int lost) =>
+        Runbook_procedure_changes_only_the_keys_of_the_lost_cell(lost, hasBackup: false);
 
     private static (string, string, string, string) ReadCommands()
     {

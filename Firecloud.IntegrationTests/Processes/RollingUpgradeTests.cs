@@ -65,7 +65,8 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var completed = new int[steps.Length];
         Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
 
-        // A backup by a build from before 1.0 fails on newer nodes, and also while newer clients run transactions.
+        // Take backups with the old build only if it is 1.0 or later. Earlier builds fail to back up newer nodes, and also fail
+        // while newer clients run transactions.
         var hasSameBackups = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
 
         var result = await strings.RunAsync(async () =>

@@ -89,7 +89,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     }
 
     [Fact]
-    public void Prune_counts_only_intact_backups_and_spares_foreign_files()
+    public void Prune_counts_only_intact_backups_and_keeps_unrelated_files()
     {
         var files = Enumerable.Range(0, 6).Select(day => WriteBackup(day).File).ToArray();
         File.WriteAllText(files[0], "not a backup");

@@ -42,7 +42,8 @@ public sealed class ScriptTests : IAsyncLifetime
     [Fact, Trait("Category", "Soak")]
     public async Task Launch_grows_the_cluster_by_a_cell_that_survives_a_restart_and_reuses_its_servers()
     {
-        // The added servers take the ports after the highest one, which other tests do not use on this loopback address.
+        // Use a separate loopback address, because the added servers take the next higher ports, which other tests may use on
+        // 127.0.0.1.
         _servers = [.. FreePorts.Udp(4).Select(p => $"127.0.44.1:{p}")];
         AssertOutput(0, "cell 1: active, serving, 128 shards", await RunAsync("launch.sh", "grow"));
         AssertOutput(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));

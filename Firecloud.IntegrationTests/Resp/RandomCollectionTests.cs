@@ -10,7 +10,7 @@ public sealed class RandomCollectionTests
 {
     private const int CommandsPerPipeline = 10;
 
-    // Pages have a quarter of this size.
+    // A page of a collection has a quarter of this value size limit.
     private const string Settings = "firecloud { limits.value = 512, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
 
     // A word in lower case is replaced with one of these choices. The members of the sorted set "l" all have the same score,
@@ -105,7 +105,8 @@ public sealed class RandomCollectionTests
     public Task Firecloud_responds_like_Redis_to_many_random_commands(int protocol, int size) =>
         CompareAsync(protocol, size, 2500);
 
-    // The size is the number of further names, with which the collections are refilled. With 0, only the lists are trees.
+    // The size is the number of extra elements with which the collections are refilled. With 0, only the lists grow large enough
+    // to be stored as trees.
     private static async Task CompareAsync(int protocol, int size, int rounds)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [2, 1]);

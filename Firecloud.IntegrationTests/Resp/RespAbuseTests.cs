@@ -155,7 +155,8 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         while (specs.TryDequeue(out var spec))
         {
             var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
-            // The parser rejects a long option by the command's name alone, so one such invocation covers the others.
+            // Once the parser has rejected an oversized option, skip the other invocations with one, because the rejection
+            // depends only on the command's name.
             var rejectsLongOptions = false;
             var commands = AbusiveCommands
                 .Generate(spec)

@@ -19,7 +19,7 @@ public sealed class TlsClientsTests : IDisposable
     [ConditionalTheory(Needs.Redis, Needs.Node, Needs.OpenSsl)]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Sessions_work_from_the_handshake_to_the_close_as_with_Redis(bool isMutual)
+    public async Task Tls_sessions_behave_as_with_Redis_from_handshake_to_close(bool isMutual)
     {
         var (server, redisPort) = (_pki.IssueServer(), FreePorts.Tcp(1)[0]);
         string[] files = ["--tls-cert-file", server.ChainFile, "--tls-key-file", server.KeyFile];

@@ -40,7 +40,7 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
                 .Select(_ => Task.Factory.StartNew(() => Enqueue(storage), TaskCreationOptions.LongRunning))
         );
 
-        // The kills come early, because Hangfire's locks of the interrupted jobs expire only after 30 s.
+        // Kill the processes early in the run, because Hangfire's locks on the interrupted jobs take 30 s to expire.
         await log.UntilAsync(
             jobs => jobs.Count >= 100 && victim.Log.Contains(HangfireWorker.HangingMessage, StringComparison.Ordinal),
             victim,
@@ -99,7 +99,7 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
     }
 
     // Hangfire looks for abandoned jobs once a minute, and waits another minute for a job whose fetch was interrupted. Neither
-    // time is configurable, so the test calls Hangfire's component itself and backdates the mark that the component has set.
+    // time is configurable, so the test runs Hangfire's check directly and backdates the "Checked" timestamp of each job.
     private void RequeueAbandonedJobs(RedisStorage storage, IDatabase database)
     {
         try

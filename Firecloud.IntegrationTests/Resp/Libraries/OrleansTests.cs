@@ -52,7 +52,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         await AssertStateAndRemindersAsync();
         await AssertBothSilosAreActiveAsync(first, second);
 
-        // The first silo takes over the grains and reminders of the second, which it can only get from the server.
+        // The first silo must take over the grains and reminders of the second by loading them from the server.
         await second.StopAsync();
         await AssertStateAndRemindersAsync();
         await first.StopAsync();
@@ -122,7 +122,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         Assert.All(members, member => Assert.Equal(SiloStatus.Active, member.Status));
     }
 
-    // Each provider of each silo has its own connection, and the connections do not all fail over at the same moment.
+    // Reads are retried, because each provider of each silo has its own connection, and these fail over at different moments.
     private static async Task<T> RetryAsync<T>(Func<Task<T>> read)
     {
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(50))
@@ -133,7 +133,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
             }
             catch (Exception) when (clock.Elapsed < TimeSpan.FromMinutes(1))
             {
-                // The filter lets the last error fail the test.
+                // Retry. The exception filter does not catch the last attempt's error, which fails the test.
             }
         }
     }

@@ -25,7 +25,7 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
         var cached = new Dictionary<string, string>();
         foreach (var path in paths)
         {
-            // The middleware stores a response after it has sent it.
+            // Poll, because the middleware caches a response only after sending it.
             await Poll.UntilAsync(
                 async () => (cached[path] = await GetAsync(first, path)) == await GetAsync(first, path),
                 $"The response for {path} was not cached."

@@ -45,7 +45,7 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
     {
         var period = TimeSpan.FromMilliseconds(200);
         await using var limiter = Create(kind, "periodic", (await servers.GetAsync(server)).Connection, limit: 1, period);
-        // The library passes the client's wall clock to its scripts, in whole milliseconds.
+        // Measure with the wall clock in whole milliseconds, because the library passes that clock to its scripts.
         var start = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         Assert.True((await limiter.AcquireAsync()).IsAcquired);
 

@@ -40,7 +40,8 @@ internal static class BulkBench
         Add(loaded, Quantities.P99, Quantities.P99Before, max: 3);
         Add(loaded, Sample.Failures);
 
-        // Deletes can slow a repair down, and the target refers to the baseline's better rate.
+        // The baseline runs without deletes, because deletes can slow a repair and the target is relative to the baseline's best
+        // rate.
         var catchUp = Define<FirecloudBulkStore>("catch-up", "catch-up with deletes", store => store.CatchUpAsync(true)) with
         {
             Baseline = CreateMetric<FirecloudBulkStore>(baseline, "catch-up without deletes", store => store.CatchUpAsync(false)),

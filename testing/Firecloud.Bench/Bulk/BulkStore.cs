@@ -51,7 +51,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
     {
         await CopyLoadedDataAsync();
         await StartAsync();
-        // The baseline's shorter limit does not apply, because the restore needs the whole file.
+        // Use the full time limit even for the baseline build, because the restore benchmark needs a complete backup file.
         var sample = await MeasureAsync(options.Keys, options.Limit, _ => WriteBackupAsync());
         var (bytes, minBytes) = (new FileInfo(BackupFile).Length, (long)options.Keys * options.Bytes);
         Require(bytes >= minBytes, $"The backup has {bytes} bytes, but the values alone have {minBytes}.");

@@ -59,7 +59,8 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             before.Open();
             await Task.Delay(Options.Window);
         });
-        // The window opens after the process has started, because a start on another machine takes no CPU from the cluster.
+        // Start measuring only after the node's process has started, because in production that startup would use another
+        // machine's CPU.
         Sample sample = [];
         await RunUnderLoadAsync(during, seed: Clients, async () => sample = await MeasureRecoveryAsync(during.Open));
         (sample[Quantities.PutRateBefore], sample[Quantities.P99Before]) = Summarize(before);
@@ -107,7 +108,8 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             stop => UntilAsync(PollAsync, stop),
             () => Task.FromResult(missed - missing)
         );
-        // A member cannot know its backlog before its first comparison with another member.
+        // Skip the initial reports of zero, because a member cannot know its backlog before it has compared its data with another
+        // member.
         var reports = backlogs.SkipWhile(b => b.Reported == 0).DefaultIfEmpty((Reported: 0, Actual: missed));
         var sorted = reports.OrderBy(b => b.Reported / b.Actual).ToList();
         (sample[Quantities.ReportedBacklog], sample[Quantities.TrueBacklog]) = sorted[sorted.Count / 2];
@@ -124,7 +126,8 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             if (await GetStatusAsync(LastMember) is not { Records: > 0 } member || await GetStatusAsync(0) is not { } master)
                 return false;
             missing = master.Records - member.Records;
-            // Near the end, the time between the two requests would dominate the ratio.
+            // Ignore the last 10%, where the delay between the two status requests would distort the ratio of reported to actual
+            // backlog.
             if (missing >= missed / 10)
                 backlogs.Add((member.Behind, missing));
             return missing <= 0;
@@ -302,7 +305,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         }
     }
 
-    // Throws until a cell can be added. If the refusal names a missing setting, this method adds it.
+    // Throws if a cell cannot be added yet. If the error names a missing setting, adds that setting for the next attempt.
     private async Task<bool> PrepareAdditionAsync()
     {
         await Task.Delay(TimeSpan.FromSeconds(1));

@@ -45,7 +45,7 @@ internal static class AbuseBench
 
     private static async Task<Sample> MeasureAsync(SharedCluster cluster, Attack attack, TimeSpan time)
     {
-        // The node caches each password that it has verified, as it would have done for users who are at work.
+        // Log in as each user first, so that the node has cached the verified passwords, as it would have for active users.
         foreach (var user in User.All)
             await Readiness.WaitAsync("Firecloud", cluster.Servers, () => CanLogInAsync(cluster, user));
         Victim[] victims = [.. attack.Probes.Select((probe, index) => new Victim(cluster, probe, index))];

@@ -116,7 +116,7 @@ internal sealed class DelayedFirecloud : DelayedStore
         }
     }
 
-    // The first node is the master, which owns all shards.
+    // Connect to node 0 to reach the owner, because node 0 is the master and owns all shards.
     public override Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
         var host = IPAddress.Parse(Network.Slot.Address(ConnectsToFollower ? 1 : 0));

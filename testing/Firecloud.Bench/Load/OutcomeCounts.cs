@@ -29,7 +29,7 @@ internal sealed class OutcomeCounts
         var kind = text.IndexOf(' ') is >= 0 and var end ? text[..end] : text;
         if (!_counts.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(kind, out var count))
             count = _counts.GetOrAdd(kind.ToString(), _ => new StrongBox<long>());
-        // An unknown outcome has several possible causes, which only its message distinguishes.
+        // Print the first unknown outcome, because only its message distinguishes between the possible causes.
         if (Interlocked.Increment(ref count.Value) == 1 && kind is Unknown)
             Console.Error.WriteLine($"  first unknown outcome: {text}");
     }

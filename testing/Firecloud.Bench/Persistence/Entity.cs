@@ -9,7 +9,9 @@ namespace Firecloud.Bench.Persistence;
 /// <summary>A persistent actor that writes numbered events, and verifies them when it recovers.</summary>
 internal sealed class Entity(string id, TaskCompletionSource<long> recovered) : UntypedPersistentActor
 {
-    /// <summary>The number of characters at the start of an ID on which the content of the events does not depend.</summary>
+    /// <summary>
+    /// The length of the ID prefix that does not affect the events' content, so that events can be copied to other IDs.
+    /// </summary>
     public const int IgnoredIdLength = 16;
 
     private const int EventBytes = 100;

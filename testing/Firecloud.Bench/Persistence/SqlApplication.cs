@@ -6,7 +6,7 @@ namespace Firecloud.Bench.Persistence;
 /// <summary>An application that uses Akka.Persistence.Sql with its default settings.</summary>
 internal sealed class SqlApplication(PostgresServers postgres) : Application(akka => AddPlugin(akka, postgres.ConnectionString))
 {
-    // A read journal would keep polling the database during the following runs.
+    // Query the table directly, because an Akka read journal would keep polling the database during later runs.
     protected override async Task<long> CountTaggedAsync(string tag) =>
         (long)(await postgres.QueryAsync($"SELECT count(*) FROM tags WHERE tag = '{tag}'"))!;
 

@@ -29,7 +29,7 @@ internal static class TransportBench
 
     private static Metric CreateMetric(string transport, int bytes, Plan plan)
     {
-        // The actors exchange messages for as long as they exist, so each run starts and warms up its own.
+        // Each run starts and warms up new actors, because the actors keep exchanging messages for as long as they exist.
         var actors = new Contender(transport, async _ => await ActorPingPong.StartAsync(transport, bytes))
         {
             StopsAfterEachRun = true,

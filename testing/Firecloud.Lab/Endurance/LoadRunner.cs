@@ -91,7 +91,9 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
         }
     }
 
-    /// <summary>Creates a Redis client for the member at an index. Higher indexes wrap the shared .NET client.</summary>
+    /// <summary>
+    /// Creates a Redis client for the member with the given index. For an index beyond the members, uses the shared .NET client.
+    /// </summary>
     public RecordedClient CreateClient(string workload, int index) =>
         index < SecureCluster.Members
             ? new(this, workload, index, cluster.CreateRedisClient(index))

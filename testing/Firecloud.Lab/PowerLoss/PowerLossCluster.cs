@@ -136,7 +136,7 @@ internal sealed class PowerLossCluster
             _nodes.Wipe(_victim);
             DurableFiles.SyncDirectory(Path.GetDirectoryName(store)!);
         }
-        // An interrupted recovery already leaves a store that must be replaced.
+        // Mark the store as corrupt, unless an interrupted recovery has already left a store that must be replaced.
         if (point == CrashPoint.StoreReplacement && _previous != CrashPoint.Recovery && Directory.Exists(store))
             StoreDirectory.MarkCorrupt(store, "The test has marked the store.");
     }

@@ -124,7 +124,8 @@ internal sealed class PowerLossWorkload(string backupDirectory)
                     await client.DeleteAsync(name, stop);
                 else
                     await client.PutAsync(name, value, cancellationToken: stop);
-                // After an unknown outcome, the earlier write could still take effect after this one.
+                // Treat this write as unacknowledged if an earlier write of the key has an unknown outcome and could still
+                // overwrite it.
                 var isOrdered = !_writes.Any(write => write.Key == key && write.Acknowledged is null);
                 _writes.Enqueue((key, id, started, isOrdered ? FileJournal.Position : null));
             }

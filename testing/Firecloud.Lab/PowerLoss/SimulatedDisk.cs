@@ -28,7 +28,8 @@ internal sealed class SimulatedDisk(Random random, Action<string> count)
                 synced.Persist(synced.Unsynced);
                 break;
             case FileOperationKind.FailedSync:
-                // Linux marks the pages as clean, so reads still return the data but no later sync writes it.
+                // After a failed sync, Linux marks the pages as clean, so reads still return the data but no later sync writes
+                // it.
                 if (Find(operation.Path) is { IsDirectory: false } failed)
                     failed.Persist(SelectWrites(failed));
                 break;

@@ -1,5 +1,5 @@
-// Injects the faults that are aimed at a move. Faults at random times rarely hit the few milliseconds in which a step of a move
-// is vulnerable, so these faults start with a command or a message of the move.
+// Injects faults that target a shard move. Faults at random times rarely hit the few milliseconds in which a step of a move is
+// vulnerable, so these faults are triggered by a command or a message of the move.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Simulator.Options;
@@ -14,8 +14,8 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
 
     // The time until which each node ignores the configurations that other nodes send to it.
     private readonly long[] _missesUntilMs = new long[options.NodeCount];
-    private SimNode? _absentee; // The member that misses the departure of a shard.
-    private SimNode? _puller; // The node whose pulls are delayed.
+    private SimNode? _absentee; // The member that does not learn that a shard has left its cell.
+    private SimNode? _puller; // The node whose reads from a move's source cell (pulls) are delayed.
     private long _pullsHeldUntilMs;
 
     public bool MissesConfigurations(SimNode node) => _missesUntilMs[node.Id] > simulation.NowMs;
@@ -39,7 +39,7 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
     }
 
     /// <summary>
-    /// Lets the absent member learn of a shard that has returned, in the role that the shard has at some point.
+    /// Lets the member that missed a shard's departure receive configurations again, at a random step of the shard's return.
     /// </summary>
     public void OnInstalled(Placement placement)
     {
@@ -108,7 +108,7 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
         foreach (var group in simulation.Groups)
         {
             var node = _random.Pick(group.Nodes);
-            // A membership change can wait for any member.
+            // Disconnect a member only in runs without spares, because a membership change may have to wait for any member.
             if (options.Spares == 0 && _random.OneIn(3) && group.IsQuorum(other => other != node))
                 disconnected.Add(node.Id);
         }
@@ -121,7 +121,8 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
         ScheduleHeartbeat(node, durationMs + 1);
     }
 
-    // Isolates an owner within its cell, so that another member takes over and the move can finish before the pull arrives.
+    // Delays a shard owner's reads from the source cell (pulls) and isolates the owner within its own cell. Another member then
+    // takes over, and the move can finish before the delayed pull arrives.
     private void HoldPulls(SimNode puller)
     {
         var durationMs = _random.Next(100, 850);

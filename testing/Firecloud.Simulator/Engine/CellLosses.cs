@@ -44,7 +44,10 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
                 IsBeforeLoss(o) ? o : new ClientOperation(o.Number, o.Endpoint, o.Key, o.Operation) { CalledAt = o.CalledAt }
             );
 
-    /// <summary>Records the shards whose data the affected cell should have. Forgotten moves can add to them.</summary>
+    /// <summary>
+    /// Records the shards that the current map assigns to the cell that lost its state. This set can grow if the record of a move
+    /// was lost too.
+    /// </summary>
     public void OnMapChanged()
     {
         if (_affectedCell is not { } cell)

@@ -69,7 +69,7 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
             RequestMove();
     }
 
-    // Every run contains a move, unless no cell is left that could receive a shard.
+    // Before finishing, request a shard move if the run has had none, unless no cell is left that could receive a shard.
     private void Finish()
     {
         var last = cells.Map.Cells[^1];
@@ -96,7 +96,7 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
         var (map, count) = (cells.Map, cells.Groups.Length);
         var shard = simulation.Keys[_random.Next(Math.Min(2, simulation.Keys.Length))].Shard(map.Shards.Count);
         var location = map.Shards[shard];
-        // A cell refuses most commands during a move, and most commands for a shard that it does not have.
+        // Usually request a valid move, because a cell refuses most commands during a move or for a shard that it does not have.
         if (location.Source is not null && !_random.OneIn(6))
             return;
         var source = _random.OneIn(10) ? _random.Next(count) : location.Cell;
@@ -121,7 +121,8 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
             IsLateAddition(record) ? null : CellChange.Plan(record, request, SimReplica.ClusterId, simulation.Rules).Record
         );
 
-        // The nodes of a removed cell could form a new cell, but the simulator does not start them again.
+        // Detects an Add command that arrives after all cells were added. The simulator cannot execute such a command, because it
+        // never restarts the nodes of a removed cell.
         bool IsLateAddition(ConfigurationRecord record) =>
             request.Command == CellCommand.Add && record.Configuration.Placement.Map.Cells.Count == cells.Groups.Length;
     }

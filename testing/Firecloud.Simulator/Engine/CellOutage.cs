@@ -101,7 +101,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
     private bool IsHealthy(ISimEndpoint endpoint) =>
         _failedCell < 0 || endpoint is not SimNode || endpoint.Group != cells.Groups[_failedCell];
 
-    // An isolated cell keeps running, so its hosts and owners act on the same transactions as the other cells.
+    // Takes one cell down. If the cell is only isolated, it keeps working on the same transactions as the other cells.
     private void Fail()
     {
         _failedCell = _random.Next(CellCount);
@@ -133,7 +133,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
     {
         if (!IsHealthy(endpoint))
             return;
-        // Hosts that stall and lose replies can fail any operation.
+        // Skip this check if the run injects stalls and lost replies into transactions, because any operation can then fail.
         foreach (var (name, keys, result) in simulation.Options.TransactionStopRate > 0 ? [] : operations)
         {
             if (result.Kind == ResultKind.Done)

@@ -182,7 +182,7 @@ internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
             CollectionValue.Encode(type, new CollectionState(elements).ToMembers(type))
         );
 
-    // The history does not store the expiration of a string, so any expiration may remove one.
+    // The history does not track when a string expires, so the checker lets any expiration of the key remove a string.
     private CommandStep Expire(Key key)
     {
         var expiresAt = simulation.WallMs + _random.Next(simulation.Options.MaxTimeToLiveMs);

@@ -30,7 +30,7 @@ internal sealed class CommandGenerator(Simulation simulation)
     /// <param name="watch">A successful WATCH, on which the last command then depends, or null.</param>
     public List<SimCommand> CreateBatch(SimConnection connection, SimCommand? watch)
     {
-        // A group on one key commits with a compare-and-set, so many batches use only one key.
+        // Half of the batches use only one key, to cover the path that commits a single-key batch with a compare-and-set.
         Key[] keys = _random.OneIn(2) ? [watch?.Steps[0].Key ?? _random.Pick(simulation.Keys)] : simulation.Keys;
         var count = _random.Pick(1, 1, 2, 2, watch is null ? 3 : 1);
         return [.. Enumerable.Range(1, count).Select(number => Create(connection, keys, number == count ? watch : null))];

@@ -28,7 +28,7 @@ internal static class GroupHistory
         var commands = workload.Commands.FindAll(command => command.MayHaveEffect);
         var watches = commands.Select(command => command.Watch).OfType<SimCommand>().ToList();
         var operations = commands.ToDictionary(c => c, c => c.GetHistory());
-        // Messages keep their order only while no lock is lost.
+        // Check the order of published messages only in fault-free runs, because losing a lock can reorder them.
         if (simulation.Options.FaultFreeLatencyLimitMs > 0)
             AddMessages(workload.Published, operations);
         foreach (var command in commands)
@@ -62,7 +62,8 @@ internal static class GroupHistory
         }
     }
 
-    // An EXEC also reads the watched value, which covers deletions.
+    // Deletes the auxiliary key of each WATCH whose key the transaction writes. Deletions of the watched key need no such step,
+    // because EXEC also reads the watched value.
     private static HistoryTransaction ClearFlags(HistoryTransaction transaction, List<SimCommand> watches)
     {
         var changed = watches.FindAll(watch =>

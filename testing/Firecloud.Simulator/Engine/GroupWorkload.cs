@@ -110,7 +110,7 @@ internal sealed class GroupWorkload(Simulation simulation)
         }
     }
 
-    /// <summary>Reads a key as a user without write rights, whose group delays no writer.</summary>
+    /// <summary>Reads a key as a read-only user, whose commands take no locks and therefore delay no writer.</summary>
     public void StartRead(Key key)
     {
         if (_random.Pick(simulation.Nodes) is { IsUp: true } node)
@@ -125,7 +125,7 @@ internal sealed class GroupWorkload(Simulation simulation)
         return new SimConnection(simulation, host, ++_lastConnectionId, mayWrite);
     }
 
-    // A read after an unknown write shows whether the write takes effect too late.
+    // After a write with an unknown outcome, also read its key, so that the checker notices if the write takes effect too late.
     private void SendBatch(SimConnection connection, SimCommand? watch) =>
         connection.Enqueue(
             () => _generator.CreateBatch(connection, watch),
@@ -161,7 +161,7 @@ internal sealed class GroupWorkload(Simulation simulation)
         });
     }
 
-    // The write must not hide the last value from the checker.
+    // The put returns the old value, so that the checker still observes the value that is overwritten.
     private List<SimCommand> CreateFinalBatch() =>
         [
             _generator.CreatePlain(

@@ -29,7 +29,9 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     /// <summary>Gets a description of the first violation, or null if all invariants hold.</summary>
     public string? Violation { get; private set; }
 
-    /// <summary>Checks that a cell assigns versions only in the epochs from the shard's arrival to its next seal.</summary>
+    /// <summary>
+    /// Checks that a cell assigns versions only in the epochs between a shard's arrival and the start of its next move.
+    /// </summary>
     public void OnMessageSent(int from, object message)
     {
         if (message is Ingest ingest)

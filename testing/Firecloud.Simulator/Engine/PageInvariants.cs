@@ -4,7 +4,7 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>Checks that a page never changes, and that all pages of a root exist while it is the value of its key.</summary>
+/// <summary>Checks that a page of a collection's tree never changes, and that all pages of a key's current tree exist.</summary>
 internal sealed class PageInvariants(Simulation simulation)
 {
     private readonly Dictionary<Key, Page> _pages = [];

@@ -8,12 +8,14 @@ using Checked = Firecloud.TestSupport.Checker;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Makes <see cref="SimBackup"/> end its registration before it reads the pages. The class overrides no rule, because the host
-/// determines the order of these steps.
+/// A mutant that makes <see cref="SimBackup"/> unregister itself, and so lose its protection from garbage collection, before it
+/// reads the pages. The class overrides no rule, because the simulator determines the order of these steps.
 /// </summary>
 internal sealed class BackupEndsBeforePages : PageRules;
 
-/// <summary>Hosts one backup or restore of collections like the client, except that any failed request ends it.</summary>
+/// <summary>
+/// Runs one backup or restore of collections as the client library does, but stops at the first failed request.
+/// </summary>
 internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
 {
     private const int TimeoutMs = SimOptions.HealedTimeoutMs;
@@ -50,7 +52,10 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
     /// <summary>Returns the phases that add the current contents of the collections to the history.</summary>
     public IEnumerable<Phase> ReadUnregistered() => Run(ScanKeys(), ReadCollections(snapshot: null));
 
-    /// <summary>Returns the phases of a restore, which protects its pages with either a registration or the key's lock.</summary>
+    /// <summary>
+    /// Returns the phases of a restore, which protects its pages from garbage collection by registering itself or by locking the
+    /// key.
+    /// </summary>
     public IEnumerable<Phase> Restore(SimNode node, Key key)
     {
         var context = simulation.Transactions!.GetContext(node);
@@ -85,7 +90,10 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
         }
     }
 
-    /// <summary>Returns the phases that remove the registration. Another host can run them to let it expire unnoticed.</summary>
+    /// <summary>
+    /// Returns the phases that remove the backup's registration. Running them during the backup simulates an unnoticed
+    /// expiration.
+    /// </summary>
     public IEnumerable<Phase> Unregister() => UpdateLists(list => list.RemoveAll(entry => entry.Id == _entry.Id) > 0, false);
 
     public IEnumerable<Phase> UnregisterAll() => UpdateLists(list => list.RemoveAll(_ => true) > 0, mustSucceed: false);

@@ -87,7 +87,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
             var request = new WatchRequest(_isExactKey ? Keys[0].Bytes : [], 0, 0, coverage.GetToken(cell));
             _followers.Add(new Follower(cell, new WatchReader(request with { IsExactKey = _isExactKey })));
         }
-        // A server's watch continues without a stalled cell, which any cell may appear to be.
+        // A server-side watch skips a stalled cell. Simulate this at random, because any cell may appear to be stalled.
         var maySkip = _onlyChanges && _skipsStalledCells;
         if (coverage.IsCovered ? coverage.NeedsFullRead : maySkip && coverage.HasUnreportedGap && _random.OneIn(20))
             ReadAll(coverage);

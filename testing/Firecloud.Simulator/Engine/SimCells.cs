@@ -83,7 +83,8 @@ internal sealed class SimCells
         Invariants.OnMapChanged(Map);
         Losses.OnMapChanged();
         Faults.OnInstalled(placement);
-        // A cell can be removed before any other cell has learned that it has started.
+        // Ignore the incarnation of a removed cell, because the cell may have been removed before any other cell learned of its
+        // start.
         var shared = Map with
         {
             Cells = [.. Map.Cells.Select(c => c.State == CellState.Removed ? c with { Incarnation = 0 } : c)],
@@ -100,7 +101,7 @@ internal sealed class SimCells
         }
     }
 
-    /// <summary>Forgets the changes of the map that only lost stores contained.</summary>
+    /// <summary>Discards the changes to the cluster map that no surviving store contains.</summary>
     public void OnStateLost()
     {
         var maps = Groups.Select(group => group.Newest.Configuration.Placement.Map).Where(map => map.ClusterId != 0);
@@ -127,7 +128,7 @@ internal sealed class SimCells
             if (node.HasCompleteState && StoresAbsentShard(node))
                 return "A healthy member has not erased an absent shard.";
         }
-        // The final operations overwrite the keys, which would hide a missed change.
+        // Wait for the watcher too, because the final operations overwrite the keys and would hide a missed change.
         return Watcher is { IsDone: false } ? "The watcher never caught up with the values of the keys." : null;
     }
 

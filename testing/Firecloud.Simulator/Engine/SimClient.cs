@@ -64,7 +64,8 @@ internal sealed class SimClient : ISimEndpoint
     public void Deliver(int from, object message, uint epoch)
     {
         BeforeInput();
-        // An idle simulated client sends no heartbeats, so it can miss the replacement of all members that it can reach.
+        // Adopt a configuration from any node of the home cell. An idle simulated client sends no heartbeats, so it can miss the
+        // replacement of all members that it can reach.
         if (
             !Links.Handle(from, message)
             && message is ConfigurationReply reply

@@ -13,7 +13,8 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
     private readonly int _incarnation = node.Incarnation;
     private readonly TransactionContext _context = simulation.Transactions!.GetContext(node);
 
-    // The server has one queue for each user. A queue has a fixed timeout, so the healed cluster needs new ones.
+    // The server has one queue per user. The timeout is part of the key here, because a queue's timeout is fixed and the
+    // simulator uses a different timeout after the cluster has healed.
     private readonly Dictionary<(bool MayLock, int TimeoutMs), GroupQueue> _queues = [];
 
     public SimNode Node => node;
@@ -39,14 +40,18 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
     /// <summary>Runs an action in a later event, unless the node crashes first.</summary>
     public void Continue(Action action) => Run([new Phase([], 0)], action);
 
-    /// <summary>Runs phases and then an action. The host stops only with its node, because a group blocks its queue.</summary>
+    /// <summary>
+    /// Runs phases and then an action. Only a node crash stops the phases early, because an abandoned command group would block
+    /// its queue.
+    /// </summary>
     public void Run(IEnumerable<Phase> phases, Action finished) =>
         simulation.Transactions!.Start(
             new SimPhaseRunner(simulation, node, phases.GetEnumerator(), FaultRate)
             {
                 Finished = finished,
                 MayStop = false,
-                // A simulated loss yields no UnknownWrite, so it suits only the writes that need no fence by the connection.
+                // Drop replies only for writes that the connection never has to fence, because a simulated loss creates no
+                // UnknownWrite to fence.
                 MayLoseReply = request =>
                     request.Operation.Step is not null
                     || TransactionKeys.IsSlot(request.Key.Span)

@@ -6,8 +6,8 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Hosts the state machine of a transaction, a group or the slot cleaner at one endpoint. The host can stall before any request,
-/// stop forever, or lose the reply to a write. It also stops when its node crashes.
+/// Runs the state machine of a transaction, a command group or the commit slot cleaner at one endpoint. This runner (the host)
+/// can stall before any request, stop forever, or lose the reply to a write. It also stops when its node crashes.
 /// </summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="endpoint">The endpoint whose gateway sends the requests.</param>

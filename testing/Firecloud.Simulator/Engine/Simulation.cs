@@ -325,7 +325,7 @@ internal sealed partial class Simulation
             );
     }
 
-    // Returns a healthy endpoint at which a request still waits or holds a part of a small window, or null.
+    // Returns a healthy endpoint at which a request still waits for or occupies the flow-control window, or null.
     private ISimEndpoint? FindCharged() =>
         Options.HasSmallWindow
             ? Array.Find(Endpoints, e =>
@@ -335,8 +335,9 @@ internal sealed partial class Simulation
             : null;
 
     /// <summary>
-    /// Describes a charge that was never released although the cluster has healed, or returns null. A membership change that
-    /// commits after the healing can remove the quorum, and requests without a deadline then rightly keep their charges.
+    /// Describes flow-control capacity that was never released although the cluster has healed, or returns null. The check
+    /// requires a healthy quorum, which a late membership change can remove. Requests without a deadline then keep their capacity
+    /// legitimately.
     /// </summary>
     public string? FindLeakedCharge() =>
         _faults.CanMakeProgress && HasHealthyQuorum && FindCharged() is { } endpoint

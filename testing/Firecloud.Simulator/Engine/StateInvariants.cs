@@ -348,7 +348,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         written.Key.AddChosen(written.Record);
         foreach (var dedupEntry in written.Record.RecentRequests)
         {
-            // A fence has the ID of its write, and is stored as a failed condition even if the write's entry has been evicted.
+            // Exempt fences from this check. A fence reuses the request ID of the write that it cancels, and is stored as a
+            // failed condition even if that write's deduplication entry has been evicted.
             if (dedupEntry.Outcome == Outcome.NotMatched && FencedRequests.Contains(dedupEntry.Id))
                 continue;
             if (_decided.TryAdd(dedupEntry.Id, dedupEntry.Version) || _decided[dedupEntry.Id] == dedupEntry.Version)

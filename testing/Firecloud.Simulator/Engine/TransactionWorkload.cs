@@ -123,8 +123,9 @@ internal sealed class TransactionWorkload(Simulation simulation)
             ? "A transaction lock timed out in a run without faults."
             : null;
 
-    // Replicas report overdue locks only in runs with anti-entropy, and an owner ignores the reports while its call table is half
-    // full. The retransmissions to a member that stays down can fill a tiny table. A lock then stays until a request meets it.
+    // Returns a key that is still locked, but only in runs that must clean up locks in the background. Replicas report overdue
+    // locks only with anti-entropy, and an owner ignores the reports while its table of in-flight calls is half full.
+    // Retransmissions to a member that stays down can fill a small table.
     private Key? FindLockedKey()
     {
         var limits = simulation.Options.Proposer;
@@ -139,7 +140,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         return null;
     }
 
-    // Leaves locks behind that probably no request will meet, so that the cluster must find them by itself.
+    // Abandons locks that no later request is likely to encounter, so that only the background cleanup can remove them.
     private void MaybeAbandonLocks(ISimEndpoint endpoint)
     {
         if (simulation.Options is { AntiEntropyIntervalMs: > 0, TransactionStopRate: > 0 } && _random.OneIn(3))

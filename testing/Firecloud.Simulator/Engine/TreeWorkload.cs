@@ -21,7 +21,8 @@ internal enum TreeEvent
 /// <summary>Starts the garbage collections, backups and restores of a run, and finally checks that no garbage remains.</summary>
 internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
 {
-    // A delayed put can leave a page behind a collection, and a delayed registration can stop one.
+    // The final check is retried, because a delayed put can add a page after garbage collection has run, and a delayed backup
+    // registration can stop garbage collection.
     private const int MaxFinalTries = 12;
     private const int PollIntervalMs = 100;
     private const int MaxCollectorDelayMs = 40;
@@ -67,12 +68,12 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
         var backup = new SimBackup(simulation, this);
         var isRestore = _random.OneIn(2);
         Start(node => isRestore ? backup.Restore(node, Keys[0]) : backup.Save(), phasesPerStall: isRestore ? 10 : 40);
-        // This collector finds no registration yet, and then stalls before it reads the root.
+        // Start a garbage collector that sees no registered backup yet, and then stalls before it reads the tree's root.
         if (!isRestore)
             Start(node =>
                 Collect(node, Keys[0]).SelectMany<Phase, Phase>((phase, i) => i == 1 ? [SimPhaseRunner.Stall, phase] : [phase])
             );
-        // The registration expires, either during the work or after its host has stopped.
+        // Simulate the expiration of the registration, either during the backup or restore, or after it has stopped.
         Schedule(_random.OneIn(isRestore ? 3 : 8) ? _random.Next(60) : 600, () => Start(_ => backup.Unregister()));
     }
 
@@ -137,7 +138,7 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
         }
     }
 
-    // The grace period takes no time, because safety must not depend on it.
+    // Runs garbage collection without its grace period, because safety must not depend on that delay.
     private IEnumerable<Phase> Collect(SimNode node, Key key, int maxListedPages = PageCollector.MaxListedPages)
     {
         var collector = new PageCollector(key, simulation.Options.Shards, simulation.Rules, maxListedPages);

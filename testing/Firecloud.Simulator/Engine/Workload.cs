@@ -181,7 +181,8 @@ internal sealed class Workload(Simulation simulation)
         var clientOperation = new ClientOperation(_operations.Count, endpoint, key, operation);
         if (resubmits)
         {
-            // In the pinned shard, a cell's own versions belong to its configuration record and are no floor for other keys.
+            // Use no lower version bound in the pinned shard. The versions that a cell knows in that shard belong to its
+            // configuration record, and do not apply to other keys.
             var floor =
                 _random.OneIn(2) || key.Shard(options.Shards) == simulation.Cells?.Map.PinnedShard
                     ? RecordVersion.None

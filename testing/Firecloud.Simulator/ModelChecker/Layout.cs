@@ -61,7 +61,7 @@ internal static class ReplicaField
     public const int RecoveryData = 14;
 }
 
-/// <summary>The word indexs within a coordinator's block of the model state.</summary>
+/// <summary>The word indexes within a coordinator's block of the model state.</summary>
 internal static class OwnerField
 {
     public const int Ballot = 0;
@@ -109,7 +109,7 @@ internal static class OwnerField
     public const int Size = 11;
 }
 
-/// <summary>The word indexs within a client call's block of the model state.</summary>
+/// <summary>The word indexes within a client call's block of the model state.</summary>
 internal static class CallField
 {
     /// <summary>
@@ -170,7 +170,7 @@ internal static class AttemptField
 }
 
 /// <summary>
-/// The word indexs of the global counters and the ghost variables. A ghost variable is read only by invariant checks.
+/// The word indexes of the global counters and the ghost variables. A ghost variable is read only by invariant checks.
 /// </summary>
 internal static class GlobalField
 {

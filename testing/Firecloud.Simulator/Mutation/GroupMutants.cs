@@ -46,7 +46,8 @@ internal static class GroupMutants
         public override void Undo(KeyTransaction changes, KeyTransaction savepoint) { }
     }
 
-    // The owner then reports an unknown outcome for every fence of the write, so the connection stays blocked.
+    // With this mutant, the owner reports an unknown outcome for every fence of a write whose deduplication entry may have been
+    // evicted, so the connection stays blocked.
     private sealed class SkipFenceAfterEviction : AtMostOnceRules
     {
         public override bool MayHaveBeenEvicted(Record latest, Request request) =>

@@ -252,7 +252,8 @@ internal static class MutantRules
         public override bool IsStoreOf(uint storeJoinedInEpoch, Member member) => true;
     }
 
-    // Only the first slots exist in every epoch. A response from another slot would merely crash the recovery.
+    // Only responses from the first three members may cross epochs, because only those member slots exist in every epoch. A
+    // response from another slot would merely crash the recovery.
     internal sealed class RecoverAcrossEpochs : ReconfigurationRules
     {
         public override bool CanCrossEpochs(object message) =>

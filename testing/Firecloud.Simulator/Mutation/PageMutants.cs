@@ -55,7 +55,7 @@ internal static class PageMutants
         public override bool AllowsDeletion(byte[]? backups) => true;
     }
 
-    // All restores of a run use the same saved collection.
+    // A constant stands for the original tree ID, because all restores of a run use the same saved collection.
     private sealed class RestoreKeepsTreeId : TransactionRules
     {
         public override UInt128 GetRestoredTreeId(UInt128 random) => 1;

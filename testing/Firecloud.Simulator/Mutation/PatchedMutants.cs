@@ -315,7 +315,7 @@ all = [];
             TreeSwarms.Races,
             new Patch("[|_pages.Enqueue(page);|]", "")
         ),
-        // A repeated tree ID alone is harmless, because a copy also gets random page IDs.
+        // This mutant repeats the page IDs too, because random page IDs would make a repeated tree ID harmless.
         Create(
             "CopyKeepsTreeId",
             "All copies of a collection get the same tree ID and page IDs.",

@@ -82,7 +82,7 @@ internal static class GroupSwarms
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };
 
-    // Only the hosts are faulty, so that most groups get far enough to reach a rare race.
+    // Inject faults only into the runners of command groups, so that most groups get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus)
     {
         var options = new SimOptions

@@ -21,7 +21,8 @@ internal static class OverloadSwarms
             }
         );
 
-    // A request is charged about 500 bytes. A run that limits the latency keeps its window, because waiting adds latency.
+    // A request occupies about 500 bytes of the flow-control window. Runs with a latency limit keep their original window,
+    // because waiting for a small one adds latency.
     public static SimOptions WithSmallWindow(SimOptions options, SimRandom r) =>
         options.FaultFreeLatencyLimitMs > 0
             ? options

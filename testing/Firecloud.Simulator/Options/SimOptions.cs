@@ -150,7 +150,8 @@ internal sealed record SimOptions
     public double TransactionRate { get; init; }
 
     /// <summary>
-    /// Gets the probability that the host of a transaction stops before a request. It also sets how often it stalls.
+    /// Gets the probability that a transaction is abandoned before a request. The frequency of stalls is proportional to this
+    /// value.
     /// </summary>
     public double TransactionStopRate { get; init; }
 
@@ -389,8 +390,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy whose streams have pages of one to four records, and that repairs any difference with a pass for half of
-    /// the seeds. The choice does not consume random numbers, so the other options of a seed stay unchanged.
+    /// Returns a copy whose streams have pages of one to four records. For half of the seeds, even one differing record starts a
+    /// streamed repair. The choice does not consume random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithTinyPages(ulong seed) =>
         this with

@@ -24,7 +24,7 @@ internal sealed class SimRandom(ulong seed) : Random
 
     public override long NextInt64() => (long)(NextUInt64() >> 1);
 
-    // The base class would use a generator with a random seed.
+    // This override keeps runs deterministic, because the base class would use a generator with a random seed.
     public override void NextBytes(byte[] buffer) => NextBytes(buffer.AsSpan());
 
     protected override double Sample() => NextDouble();

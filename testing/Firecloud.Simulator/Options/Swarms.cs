@@ -194,7 +194,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm in which restores raise the epoch and range reads prove it.</summary>
+    /// <summary>Gets the swarm in which restores raise the epoch and range reads confirm the new epoch.</summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
             MembershipChanges!.Focus(options, r) with

@@ -133,7 +133,7 @@ internal static class TransactionSwarms
     public static IReadOnlyList<Swarm> All { get; } =
     [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring];
 
-    // Only the hosts are faulty, so that most transactions get far enough to reach a rare race.
+    // Inject faults only into the runners of transactions, so that most transactions get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(
                 new SimOptions
                 {

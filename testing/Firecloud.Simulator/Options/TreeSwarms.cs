@@ -50,7 +50,7 @@ internal static class TreeSwarms
     private static Swarm Create(string name, double backupRate, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, (options, r) => WithTrees(focus(options, r), r, backupRate)) { VariesVotes = false };
 
-    // Only the hosts are faulty, so that most of them get far enough to reach a rare race.
+    // Inject faults only into the runners of tree operations, so that most operations get far enough to reach a rare race.
     private static SimOptions CreateRaces(SimOptions options, SimRandom r) =>
         new()
         {

@@ -86,7 +86,8 @@ public sealed class SerializabilityChecker
                 continue;
             var next = new Position(position.Ordered | (BigInteger.One << i), keys);
             var nextUsed = usedUnknown | predecessors.Unknown;
-            // Ordering a valid read immediately excludes no solution, unless the read uses up an unknown transaction.
+            // Order a valid read immediately and try no alternatives. This loses no solution, unless the read rules out an
+            // earlier transaction of its connection whose outcome is unknown.
             if (keys == position.Keys && IsReadOnly(_done[i]) && nextUsed == usedUnknown)
                 return Search(next, usedUnknown, first);
             candidates.Add((_done[i].Return, next, nextUsed));
@@ -116,7 +117,7 @@ public sealed class SerializabilityChecker
     private bool IsOvertaken(HistoryTransaction transaction, RegisterState[] keys) =>
         transaction.Operations.Any(o => o.ReportedVersion is { } version && !keys[_keyIndexes[o.Key]].CanBeAt(version));
 
-    // A visit can find nothing new if an earlier visit had all the same unknown transactions available.
+    // Skips a position if an earlier visit could still apply every unknown-outcome transaction that this visit can.
     private bool TryVisit(Position position, BigInteger usedUnknown)
     {
         if (!_visited.TryGetValue(position, out var visits))

@@ -131,7 +131,7 @@ internal sealed class ProcessCells : IAsyncDisposable
         );
     }
 
-    /// <summary>Seals shards in an initial cell whose master is running. The move is unfinished on return.</summary>
+    /// <summary>Starts moving shards out of an initial cell whose master is running. The move is unfinished on return.</summary>
     public Task StartMoveAsync(ShardMove move) =>
         ExecuteAsync(move.Source * CellSize, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
@@ -140,7 +140,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// </summary>
     /// <param name="master">The index of the node.</param>
     /// <param name="remainingShards">
-    /// The number of shards that the cell keeps, which shows that a status includes the seal.
+    /// The number of shards that the cell keeps, which is used to ignore a status from before the move.
     /// </param>
     /// <param name="fraction">The fraction.</param>
     /// <param name="pollInterval">The time between two requests, or null for 40 ms.</param>
@@ -184,7 +184,9 @@ internal sealed class ProcessCells : IAsyncDisposable
     public Task<ClusterMap> UntilMovesFinishedAsync() =>
         UntilMapAsync("all moves are finished", map => map.Shards.All(shard => shard.Source is null));
 
-    /// <summary>Waits until the running members know that a cell has finished its move and has at most so many shards.</summary>
+    /// <summary>
+    /// Waits until the running members know that a cell has finished its move and has at most the given number of shards.
+    /// </summary>
     public Task UntilExportedAsync(int cell, int remainingShards) =>
         UntilMapAsync($"cell {cell} has finished its move", map =>
             map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell)

@@ -16,7 +16,7 @@ internal sealed record ProcessClusterOptions
     public string Settings { get; init; } = "";
 
     /// <summary>
-    /// Returns the HOCON that tells a node which members it belongs to, or is null if all nodes are members of one replica group.
+    /// A function that returns the HOCON membership settings of a node, or null if all nodes form one replica group.
     /// </summary>
     public Func<int, string>? GetMembership { get; init; }
 

@@ -54,7 +54,7 @@ internal static class TestCells
             .OrderBy(map => map.ClusterId == 0)
             .Aggregate((left, right) => left.Merge(right));
 
-    /// <summary>Seals shards in their cell. The move is unfinished on return.</summary>
+    /// <summary>Starts moving shards out of their cell. The move is unfinished on return.</summary>
     public static Task StartMoveAsync(this InProcessCluster cluster, ShardMove move) =>
         cluster.ExecuteAsync(move.Source, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
@@ -90,15 +90,18 @@ internal static class TestCells
         var node = GetNodes(cell).First(cluster.IsUp);
         if (command.Command == CellCommand.Add)
             await cluster.DeclareClusterIdAsync();
-        // The command is refused if it loses against a concurrent update of the map, or if it arrives before such an update.
+        // Retry, because the command is refused if it conflicts with a concurrent map update or arrives before an update that it
+        // needs.
         var reply = await RetryUntilDoneAsync(cluster, node, command);
         await cluster.UntilAsync(node, status => !reply.Committed!.IsNewerThan(status.Epoch, status.Revision));
     }
 
-    /// <summary>Gives the members of cell 0 the setting that the addition of a cell requires.</summary>
+    /// <summary>
+    /// Sets <c>firecloud.cluster-id</c> on the members of cell 0, which is required before a cell can be added.
+    /// </summary>
     public static async Task DeclareClusterIdAsync(this InProcessCluster cluster)
     {
-        // The write also makes the members send their next heartbeats early.
+        // This command's write also makes the members send their next heartbeats early.
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
         cluster.DeclareClusterId(cluster.Node(cluster.RunningNodes.First()).Configuration.Placement.Map.ClusterId);
     }

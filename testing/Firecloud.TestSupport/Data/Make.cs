@@ -53,7 +53,7 @@ internal static class Make
                 .Take(maxCount),
         ];
 
-    /// <summary>Returns the due keys without their times.</summary>
+    /// <summary>Returns the keys that are due to expire by the given time.</summary>
     public static IReadOnlyList<Key> GetExpiredKeys(this IRecordStore store, long untilMs, int maxCount) =>
         [.. store.GetDueKeys(untilMs, maxCount).Select(due => due.Key)];
 

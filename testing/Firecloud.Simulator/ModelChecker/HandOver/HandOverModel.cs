@@ -201,7 +201,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         var (role, newest) = (placement.GetRole(0), a.Record.Version > b.Record.Version ? a.Record : b.Record);
         var isChosen = a.Record.Version == b.Record.Version && !a.IsUnaccepted && !b.IsUnaccepted;
         var purgeWatermark = Math.Max(a.PurgeWatermark, b.PurgeWatermark);
-        // The copy counts only the pages of the epoch in which it has started.
+        // The background copy accepts only pages from the epoch in which the copy started.
         if (role == ShardRole.Exporting && a.Stage == _before.GetStage(cell))
             Scan(cell, a.Stage, newest, isChosen);
         if (scope.LosesState && !_before.HasLostState)

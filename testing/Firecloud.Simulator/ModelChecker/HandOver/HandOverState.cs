@@ -124,7 +124,7 @@ internal struct HandOverState
     /// <summary>The first-attempt ballot of the call that is retried.</summary>
     public byte FirstBallot;
 
-    /// <summary>The floor of the call that is retried.</summary>
+    /// <summary>The version that the write of the retried call must exceed.</summary>
     public byte Floor;
 
     [UnscopedRef]
