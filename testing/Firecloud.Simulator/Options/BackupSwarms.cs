@@ -3,7 +3,7 @@ namespace Firecloud.Simulator.Options;
 /// <summary>Defines the swarms (simulation profiles) that add the snapshots of backups to other swarms.</summary>
 internal static class BackupSwarms
 {
-    /// <summary>Gets the swarm in which backups run under every kind of single-cell fault.</summary>
+    /// <summary>Gets the swarm in which backups run under all kinds of faults in one cell.</summary>
     public static Swarm AllFaults { get; } =
         Create("backups", (options, r) =>
             r.Pick(TransactionSwarms.AllFaults, TransactionSwarms.StalledClients).Focus(options, r) with
