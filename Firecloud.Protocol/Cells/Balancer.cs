@@ -191,7 +191,7 @@ internal static class Balancer
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
             return $"Cell {cell.Id} cannot send or receive shards until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";
-        // The cell's own members know best which shards it has. A plan from an older map would move too many or too few.
+        // Wait until the cell's members report the map's shard count. A plan from an outdated map would move too many or too few.
         var shards = survey.Map.GetShards(cell.Id).Count();
         var isSettled = statuses.All(status =>
             status.ScaleOut?.Cells.FirstOrDefault(own => own.Id == cell.Id) is { Importing: 0, Exporting: 0 } own

@@ -222,7 +222,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private bool NeedsHeartbeat(CellLink link, int member, bool isRefresh)
     {
-        // An unavailable member may have been removed, which only the remaining members can report.
+        // Poll all members if one is unavailable. That member may have been removed, which only the others can report.
         if (isRefresh && link.Serving != link.Configuration.Votes.AllMembers)
             return true;
         // With port forwarding, a member's advertised address may never be reachable, so it is tried less often.

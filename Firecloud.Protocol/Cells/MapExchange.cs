@@ -60,7 +60,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         IsBusy = true;
         if (nowMs < _nextStepMs || _isUpdating)
             return;
-        // Without a quorum, the update is refused immediately, and the host calls this method again after every result.
+        // Limit the retry rate to avoid a busy loop: without a quorum, each update fails immediately and triggers another tick.
         _nextStepMs = nowMs + RetryIntervalMs;
         Update(PlanNextStep, () => { });
     }
@@ -82,7 +82,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
             return;
         if (update.IsResponse && _peers.TryGetValue(sender.Cell, out var peer))
             peer.OnConfirmed(update);
-        // A nonce marks a request from a suspended cell, which needs a fresh map. Update reads it, as the local one may be stale.
+        // A nonce marks a request from a suspended cell, which needs the latest map. Such a request always goes through Update,
+        // which reads the committed map, because the local copy may be stale.
         if (ReferenceEquals(merged, own.Map) && (update.IsResponse || update.Nonce == 0))
             Respond();
         else

@@ -314,7 +314,8 @@ internal sealed class ClusterBootstrap
 
     private string AppendEmptyStoreReason(string message) => AdminDetails.Append(message, $"this node {_emptyStoreReason}");
 
-    // An empty node joins only with the declaration of the other members. Otherwise, replacing members one by one could lose it.
+    // An empty node joins only if it has the same cluster-id setting as the other members. Otherwise, replacing the members one
+    // by one could leave none with that setting.
     private string? DescribeMissingDeclaration() =>
         Array.Find(_declaredClusterIds, id => id != 0 && id != DeclaredClusterId) is not 0 and var other
             ? $"Another member has the setting firecloud.cluster-id = \"{other:x}\". Give all members the same setting."

@@ -26,7 +26,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     private const int RetryIntervalMs = 500;
     private const int MaxRetryIntervalMs = 4000;
 
-    // The first Ingest usually arrives just before the target has started the import.
+    // The first retry is early, because the first Ingest usually arrives just before the target cell is ready to import.
     private const int FirstRetryIntervalMs = 20;
 
     private readonly Queue<PendingIngest> _window = new();
@@ -43,7 +43,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     /// <summary>Gets the messages that the caller must send to the replicas of the target.</summary>
     public List<(Member[] To, Ingest Ingest)> Outbox { get; } = [];
 
-    /// <summary>Gets a value indicating whether the window has space for another run.</summary>
+    /// <summary>Gets a value indicating whether the send window has space for another batch of records.</summary>
     public bool HasCapacity => _window.Count < IngestQueue.MaxLength / 2 && _window.Sum(sent => sent.Bytes) < MaxWindowBytes;
 
     /// <summary>Gets a value indicating whether a quorum of the target has synced every record that was sent.</summary>
@@ -55,7 +55,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     /// <summary>Adopts the current members of the target.</summary>
     public void OnMapChanged(ClusterMap newest) => _target = newest.FindCell(move.Cell)!.Configuration;
 
-    /// <summary>Sends the records of one run. The caller must not change the list afterwards.</summary>
+    /// <summary>Sends one batch of records. The caller must not change the list afterwards.</summary>
     public void Send(IReadOnlyList<IngestedRecord> records)
     {
         if (_window.Count == 0)
@@ -85,7 +85,8 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         if (nowMs < _retryAtMs)
             return;
         _retryAtMs = nowMs + Math.Clamp(nowMs - _progressMs, _minRetryIntervalMs, MaxRetryIntervalMs);
-        // Without a quorum, the acknowledgements so far may be from an earlier epoch or incarnation.
+        // Resend a message that lacks a quorum to all replicas, because its acknowledgements may be from an earlier epoch or
+        // incarnation.
         foreach (var sent in _window)
             Transmit(sent.Ingest, except: sent.HasQuorum ? sent.Responded | _stragglers : []);
     }

@@ -7,8 +7,8 @@ namespace Firecloud.Protocol.Cluster;
 internal static class MapChange
 {
     /// <summary>
-    /// Returns the successor of a record. It starts a new epoch if the cell's role for any shard changes, because no response
-    /// crosses an epoch. Otherwise, it only increases the revision.
+    /// Returns the configuration record that stores a new map. If the cell's role for any shard changes, the record starts a new
+    /// epoch, which invalidates the responses in flight. Otherwise, only the revision increases.
     /// </summary>
     /// <param name="record">The latest committed record of the cell.</param>
     /// <param name="map">The new map, which must include the record's map.</param>
@@ -17,7 +17,7 @@ internal static class MapChange
     {
         var previous = record.Configuration.Placement;
         var placement = previous with { Map = map };
-        // These members have returned with their disks after the cell had continued without them.
+        // A higher incarnation means that the cell has continued without these members, so their data is outdated.
         if (previous.Status == PlacementStatus.Active && placement.Incarnation > previous.Incarnation)
             placement = placement with { Status = PlacementStatus.Outdated };
         return Apply(record, placement, rules);
@@ -27,7 +27,8 @@ internal static class MapChange
     public static ConfigurationRecord Apply(ConfigurationRecord record, Placement placement, Rules? rules = null)
     {
         var configuration = record.Configuration;
-        // Another cell can report members that this cell has forgotten. Its own record overrules them in a later epoch.
+        // After a loss of state, the map can list a newer membership than this cell remembers. The cell then moves to an even
+        // later epoch, so that its own membership takes precedence.
         var listedEpoch = placement.Map.FindCell(placement.Cell)!.Configuration.Epoch;
         if (listedEpoch < configuration.Epoch)
             placement = placement.WithMembersOf(configuration);

@@ -39,7 +39,8 @@ internal sealed class ReReplication
         };
         var (own, map) = _placement;
         var move = map.Shards.FirstOrDefault(shard => shard.Source?.Cell == own);
-        // After a loss of state, a decided record may differ from the one that was ingested before.
+        // Send records directly to the target only if this cell has not lost state during the move. After such a loss, a chosen
+        // record may differ from the one that the target has already received.
         if (move is not null && !_placement.IsSuspended && !map.FindCell(own)!.HasLostStateSince(move.Epoch))
             Ingests = new IngestSender(map, move, random, rules);
 
@@ -123,7 +124,7 @@ internal sealed class ReReplication
             _keysToRead.Enqueue(key);
         else if (_getsInFlight == MaxConcurrentGets / 2)
         {
-            // Waiting for the next tick would limit the rate. Only a failed get waits for it.
+            // Start more gets now, because waiting for the next tick would limit the rate. Only failed gets wait for a tick.
             Advance();
             GetsAdded?.Invoke(this);
         }

@@ -19,7 +19,7 @@ internal sealed class ReadinessGate
             return $"The node does not vote (state: {status.State}). {reason}".TrimEnd();
         if (status.SuspensionReason is { } suspension)
             return suspension;
-        // The first quorum that a node reaches may depend on the member that is stopped next.
+        // Wait for all members and not just a quorum, which may include the member that a rolling restart stops next.
         if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))
             _hasConnected = true;
         return _hasConnected ? null : "The node is still connecting to the other members.";

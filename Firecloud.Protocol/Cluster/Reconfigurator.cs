@@ -69,8 +69,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public int PollIntervalMs { get; init; } = 50;
 
     /// <summary>
-    /// Gets the minimum duration of a move, in milliseconds. Retries of requests that the seal interrupted arrive during this
-    /// time. Afterwards, a retry for a key without a record has an unknown outcome.
+    /// Gets the minimum duration of a shard move, in milliseconds. It gives clients time to retry the requests that the start of
+    /// the move interrupted. Afterwards, a retry for a key without a record has an unknown outcome.
     /// </summary>
     public int MinMoveDurationMs { get; init; }
 
@@ -88,7 +88,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     {
         if (!installed.IsNewerThan(_record))
             return;
-        // A target that has lost state no longer has the records that were already copied.
+        // Restart the copy if a target cell has lost state, because that cell no longer has the records copied so far.
         var hasNewTarget = !GetTargetIncarnations(installed).SequenceEqual(GetTargetIncarnations(_record));
         if (installed.Configuration.Epoch != _record.Configuration.Epoch || !installed.HasUnfinishedWork || hasNewTarget)
             _reReplication = null;
@@ -238,7 +238,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);
         }
-        // Sealed records are not rewritten in this cell, so the unsettled votes must also wait for the release.
+        // A membership change also waits for the move to end, because the moving records are not re-replicated in this cell.
         if (exporting is not null && _nowMs - _reReplicationStartedMs < MinMoveDurationMs)
             return;
         var next =
@@ -254,7 +254,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         if (next is null)
             return;
         _isRequestInFlight = true;
-        // A finished copy remains valid for the whole epoch, so it is kept in case this write loses against another one.
+        // Keep the finished re-replication in case this compare-and-set fails, because it stays valid for the whole epoch.
         CommitRecord(newest, version, next, _ =>
             (_isRequestInFlight, _reReplication) = (false, exporting is null ? null : _reReplication)
         );

@@ -28,8 +28,8 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
         Placement = placement;
         foreach (var removed in placement.Map.Cells.Where(cell => cell.State == CellState.Removed))
             _others.Remove(removed.Id);
-        // A cell assigns only versions above the arrival of a shard. Without this floor, a retry for a key without a record would
-        // have an unknown outcome until the gateway has seen a write to the shard.
+        // Raise each moved shard's version floor to the epoch of the move, because the new cell assigns only higher versions.
+        // Otherwise, a retry for a key without a record would have an unknown outcome until the gateway sees a write.
         for (var shard = 0; shard < placement.Map.Shards.Count; shard++)
         {
             var location = placement.Map.Shards[shard];

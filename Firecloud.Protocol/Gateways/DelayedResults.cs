@@ -27,7 +27,7 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
 
     public void Add(PendingRequest request, Reply reply, long nowMs)
     {
-        // Half of the timeout remains for the caller's further steps.
+        // Deliver the result while at least half of the timeout remains, because the caller may have further steps.
         request.RetryAtMs = Math.Min(request.DeadlineMs - (request.TimeoutMs / 2), nowMs + Reply.MaxDelayMs);
         _results.Enqueue(request.Flow, (request, reply), cost: 1);
         _dueMs.Enqueue(nowMs + reply.DelayMs, nowMs + reply.DelayMs);

@@ -74,7 +74,7 @@ internal static class FailureResults
     public static string DescribeTimeout(PendingRequest pending, CellRouter router) =>
         $"No response arrived{router.DescribeCell("from", pending.Route)} within {pending.TimeoutMs} ms.";
 
-    // The quorum of the key's current cell stands in for that of its previous cell if the map does not show the move.
+    // If the map does not show the move, the result reports the quorum size of the key's current cell instead of the source's.
     public static OperationResult SourceUnavailable(PendingRequest pending, ClusterMap map)
     {
         var source = map.Shards[pending.Shard].Source is { } location ? map.FindCell(location.Cell) : null;

@@ -321,7 +321,7 @@ internal sealed class Gateway
             Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
     }
 
-    // The local store cannot record the size of a value in another cell, but later requests must be charged for that size.
+    // Remembers the size of a value in another cell, which the local store never sees, to estimate the cost of later requests.
     private void RecordValueSize(Key key, byte[]? value) =>
         _limits.LargeValues?.Set(key, value?.Length ?? 0, previousBytes: _limits.LargeValues.Get(key));
 
@@ -403,7 +403,8 @@ internal sealed class Gateway
     {
         if (!pending.Operation.IsRead && _rules.AtMostOnce.CannotExecute(pending.Attempt, pending.FirstAttemptBallot))
         {
-            // A retry would keep an outdated floor. The new ID keeps late replies from being mistaken for current ones.
+            // Start over as a new request, because a retry would keep an outdated version floor. The new ID keeps late replies
+            // from being mistaken for current ones.
             _pending.Remove(pending.Id);
             _pending.Add(pending.Id = new RequestId(_gatewayId, ++_lastNumber), pending);
         }

@@ -177,7 +177,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         Refuse(request, refusal);
     }
 
-    // An urgent request may remove the lock for which the requests that have filled the gateway are waiting.
+    // Urgent requests may exceed the limits, because they may release the lock for which all other requests are waiting.
     private bool MayExceedLimits(PendingRequest request) =>
         (request.IsUrgent || request.Window.Scheduler.HasSmallShare(request.Flow.Principal)) && GetFullReason(2) is null;
 

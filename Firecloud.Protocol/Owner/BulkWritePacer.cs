@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Owner;
 /// </summary>
 internal sealed class BulkWritePacer
 {
-    // About ten times the duration of a bulk writer's smallest batch, which gives it the share of other bulk work.
+    // About ten times the duration of the smallest bulk batch, so bulk writes get about 10% of the time, like other bulk work.
     private const int DelayUnderLoadMs = 10;
     private const int WindowMs = 1000;
 

@@ -178,8 +178,8 @@ internal sealed class Coordinator
         foreach (var request in batch.Requests)
         {
             var remote = new RemoteRequest(peer, request, _context.NowMs);
-            // The table's entry decides, not the batch. A sender that has just become a member would otherwise overtake its own
-            // waiting requests.
+            // Classify the sender by its stored identity and not by that of this batch. Otherwise, a sender that has just become
+            // a member would bypass the queue and overtake its own waiting requests.
             if (!IsReady || peer.From is { Principal: null, IsOfOtherCell: false } || request.ValidationError is not null)
                 Start(remote);
             else
@@ -231,7 +231,7 @@ internal sealed class Coordinator
         foreach (var key in request.Expired)
         {
             if (request.From == _self && _configuration.GetRole(key.Shard(_configuration.Shards)) == ShardRole.Exporting)
-                // The target may not have the record yet. A get makes the target pull it and check its expiration.
+                // The key's new cell may not have the record yet. A get makes that cell fetch it and check its expiration.
                 Gateway.Submit(new PendingCall(key, Operation.Get, ExpirationGetTimeoutMs) { IsInternal = true });
         }
     }
@@ -443,8 +443,8 @@ internal sealed class Coordinator
 
     private void QueueReply(GatewayPeer peer, Reply reply)
     {
-        // Every move starts an epoch, in which the members briefly have no quorum. A remote gateway cannot see this, and would
-        // refuse the request instead of retrying it.
+        // Every shard move starts a new epoch, which briefly has no quorum. Report NotReady during that time, so that the remote
+        // gateway retries the request instead of refusing it.
         if (reply.Status == ReplyStatus.NoQuorum && _context.NowMs < _epochGraceEndMs)
             reply = reply with { Status = ReplyStatus.NotReady };
         (reply.Status == ReplyStatus.Invalid ? peer.InvalidReplies : peer.Replies).Add(reply);

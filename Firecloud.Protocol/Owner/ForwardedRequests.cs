@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways. A
-/// client's request keeps its charge while it is tracked, because the owner does not charge the requests of a member.
+/// tracked request stays charged to its client's in-flight limit, because the owner does not limit the requests of a member.
 /// </summary>
 /// <param name="limit">
 /// The maximum number of tracked requests. Beyond the limit, the oldest entries are evicted and their gateways retry after a
@@ -19,7 +19,7 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
     private readonly Queue<(RequestId, int)> _insertionOrder = new();
     private readonly Queue<RemoteRequest> _charged = new(); // Oldest first.
 
-    /// <summary>Starts tracking a request and takes over its charge.</summary>
+    /// <summary>Starts tracking a request, and becomes responsible for releasing its in-flight capacity.</summary>
     /// <returns>
     /// False if the request must be dropped, because it repeats a client's attempt that is in flight. The reply to a small copy
     /// could otherwise release the charge of a large one.

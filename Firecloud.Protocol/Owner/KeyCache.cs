@@ -28,8 +28,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     private readonly Queue<(ShardKeys Keys, KeyState State)> _smallQueue = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _mainQueue = new();
 
-    // The pages of trees stay only while they have pending work, because their readers cache them. Tombstones stay much longer
-    // than values, which must not wait behind them.
+    // Collection pages and tombstones have separate eviction queues. Pages are evicted as soon as they are idle, because their
+    // readers cache them. Tombstones stay much longer than values, and would otherwise delay the eviction of values.
     private readonly Queue<(ShardKeys Keys, KeyState State)> _pages = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _deletedPages = new();
     private uint[] _ghostHashes = []; // The hashes of the keys that were recently evicted from the small queue.

@@ -25,7 +25,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     public void OnPrepared(RecordCall call)
     {
         call.IsDone = true;
-        context.Calls.Remove(call); // The memory of the waiting requests must not count against them below.
+        context.Calls.Remove(call); // Release the call's memory first, so that it cannot make the waiting requests fail as busy.
         leaseStarts.OnBallotPromised();
         if (FindWaiting(call) is not { } state)
             return;
@@ -56,7 +56,10 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     public KeyState? FindWaiting(RecordCall prepare) =>
         keys.Find(prepare.Key) is { } state && state.PendingPrepare == prepare ? state : null;
 
-    /// <summary>Sends an interim reply to the requests that wait for a pull, so that they leave their windows.</summary>
+    /// <summary>
+    /// Sends an interim reply to the requests that wait for the record from the previous cell, so that they stop counting towards
+    /// their gateways' in-flight limits.
+    /// </summary>
     /// <param name="prepare">The Prepare call that the pull follows.</param>
     /// <param name="notifiedCount">The number of waiting requests that have already received this reply.</param>
     /// <returns>The number of waiting requests.</returns>
@@ -68,7 +71,9 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         return requests.Count;
     }
 
-    /// <summary>Returns the requests that wait for a pull to their gateways. Their retries wait for the same pull.</summary>
+    /// <summary>
+    /// Rejects the requests that wait for the record from the previous cell. The fetch continues and can serve their retries.
+    /// </summary>
     public void RefuseWaiting(RecordCall prepare, ReplyStatus status)
     {
         context.Calls.ReleaseMemory(prepare);
@@ -111,7 +116,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
     }
 
-    // The value from a backup takes the place of the pulled record, so no other request finds the key absent.
+    // If the previous cell is unavailable, a waiting restore supplies the record, so that no other request finds the key absent.
     private bool TryLoadFromBackup(KeyState state, RecordCall prepare)
     {
         if (
@@ -130,8 +135,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
     }
 
-    // A pull stores the record, so the gets of the copy would exhaust disks that are already full. The writes that full disks
-    // admit, such as deletes, may still pull.
+    // Fetching a record from the previous cell also stores it. If the disks are full, reads are therefore refused, including
+    // those that copy the shard. The writes that are allowed on full disks, such as deletes, may still fetch.
     private void StartPull(KeyState state, RecordCall prepare)
     {
         if (!context.Reachability.HasDiskSpace && state.Waiting.All(waiting => waiting.Request.Operation.IsRead))

@@ -30,7 +30,7 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     /// <summary>The maximum length of one queue. It bounds the cost of a Finish, which visits every waiting request.</summary>
     public const int MaxWaitersPerKey = 1024;
 
-    // A principal that uses less than this fraction of each limit may exceed the limits twofold, because others have filled them.
+    // If others have filled the table, a principal that uses less than 1/32 of each limit may still fill it to twice the limits.
     private const int SmallShareDivisor = 32;
 
     private const long MaxResumedBytesPerTick = 8 << 20;
@@ -61,7 +61,7 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     }
 
     /// <summary>
-    /// Requests the resolution of a queue's lock for the waiting principal that has the fewest waiting requests.
+    /// Requests the resolution of an overdue lock, and charges the work to the principal with the fewest waiting requests.
     /// </summary>
     public void ReportOverdue(LockQueue queue, TransactionLock held)
     {
@@ -105,7 +105,7 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     public bool TryResume(Operation operation, Record record)
     {
         if (operation.Kind == OperationKind.Lock)
-            return true; // The others wait again, so only one Lock executes.
+            return true; // Lock requests need no limit, because only one executes and the others wait again.
         if (_resumedBytes >= MaxResumedBytesPerTick)
             return false;
         _resumedBytes += record.Value?.Length ?? 0;

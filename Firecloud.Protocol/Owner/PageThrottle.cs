@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Owner;
 /// <summary>Counts the pages that an owner writes and deletes, and slows down their writers while garbage accumulates.</summary>
 internal sealed class PageThrottle
 {
-    // A sample must include the listing and the grace period, during which a collector deletes nothing.
+    // A sample must outlast the garbage collector's listing phase and grace period, during which it deletes nothing.
     private readonly WriteThrottle _throttle = new(sampleMs: 5000, releaseMs: 30_000, maxMsPerItem: 2);
     private long _measuredDeletes;
 

@@ -36,7 +36,10 @@ internal sealed class PendingPull : PendingRequest
     /// <summary>Gets a value indicating whether the owner has lost the ballot under which it needed the record.</summary>
     public bool IsObsolete => Loader.FindWaiting(_prepare) is null;
 
-    /// <summary>Gets the source of the move. The gateway's map may show a release that the source has lost since.</summary>
+    /// <summary>
+    /// Gets the source cell of the move. The gateway's map is not used, because it may show the move as finished although the
+    /// source has since lost that state.
+    /// </summary>
     internal override int? Cell { get; }
 
     private KeyLoader Loader => _prepare.Owner!.Loader;
@@ -52,7 +55,9 @@ internal sealed class PendingPull : PendingRequest
         (_waitEndMs, _notifiedCount) = (nowMs + MaxWaitMs, 0);
     }
 
-    /// <summary>Ends a pull that was never sent. A restore must not conclude that the source has lost the key.</summary>
+    /// <summary>
+    /// Ends a pull that was never sent. It fails as busy, so that a restore does not conclude that the source has lost the key.
+    /// </summary>
     public void Refuse(ReplyStatus status)
     {
         Loader.RefuseWaiting(_prepare, status);

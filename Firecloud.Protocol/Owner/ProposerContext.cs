@@ -30,10 +30,10 @@ internal sealed class ProposerContext
         Router = previous?.Router;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
-        // A faster writer causes more expirations only after its time to live, so that limit is lifted slowly.
+        // Lift the expiration limit slowly, because a higher write rate causes more expirations only after the keys' TTL.
         ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
         PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
-        // The cleanup is behind if one pass lasts as long as the interval between two passes.
+        // Throttle the creation of commit slots only if a cleanup pass lasts as long as the interval between two passes.
         var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         Pages = previous?.Pages ?? new PageThrottle();
@@ -130,7 +130,7 @@ internal sealed class ProposerContext
         return Math.Max(delayMs, BulkWrites.GetDelayMs(request.Operation, NowMs));
     }
 
-    // Other reserved keys are exempt, because delaying a distributed lock would use up its lease.
+    // Commit slots are the only reserved keys throttled here, because delaying a distributed lock would use up its lease.
     private int ThrottleSlot(Request request, Record record)
     {
         if (!TransactionKeys.IsSlot(request.Key.Span))
@@ -141,7 +141,7 @@ internal sealed class ProposerContext
         return isCreation ? SlotThrottle.Charge(request.Id.Client, 1, NowMs) : 0;
     }
 
-    // A renewal adds no background work.
+    // Throttles deletes and writes that add an expiration. Renewing an expiration is exempt, because it adds no background work.
     private int ThrottleKey(Request request, Record? previous, Record record)
     {
         var throttle =

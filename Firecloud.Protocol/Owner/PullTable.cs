@@ -4,8 +4,9 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Runs the pulls of a coordinator. While the source makes progress, the waiting requests stay in their windows, which limits
-/// the load on the source. When it stalls, they leave the windows to the requests for the keys that this cell already has.
+/// Runs a coordinator's pulls, which fetch the records of a moving shard from its source cell. Requests that wait for a pull
+/// count towards the in-flight limits, which bounds the load on the source. If the source stalls, they stop counting, so that
+/// requests for other keys can run.
 /// </summary>
 /// <param name="gateway">The gateway that sends the pulls.</param>
 /// <param name="maxPending">The gateway's limit of pending requests, of which pulls may use only a part.</param>

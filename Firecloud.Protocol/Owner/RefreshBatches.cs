@@ -9,8 +9,8 @@ namespace Firecloud.Protocol.Owner;
 /// </summary>
 internal sealed class RefreshBatches(Proposer proposer)
 {
-    // Delays cannot slow down writers with very deep pipelines. Batches grow by their normal size for each multiple of this many
-    // excess writes, which gives expiration a larger share of the replicas' time.
+    // Delays cannot slow down writers with very deep pipelines, so expiration must speed up instead. Its batches grow by their
+    // normal size each time that the writers get this many writes further ahead.
     private const int ExcessPerBatchFactor = 4096;
 
     private readonly ProposerContext _context = proposer.Context;
@@ -34,7 +34,7 @@ internal sealed class RefreshBatches(Proposer proposer)
             foreach (var key in request.Expired)
                 Track(proposer.Expire(key));
         }
-        // Expiration writes tombstones like a client, so it must not outrun the slowest member either.
+        // Expiration writes tombstones, so throttle it like client deletes to let the slowest member keep up.
         if (request.Expired.Count > 0 && batch.Pending.Count > 0)
             batch.DelayMs = _context.PurgeThrottle.Charge(gateway: 0, batch.Pending.Count, _context.NowMs);
         _batches.Add(batch);
@@ -67,7 +67,7 @@ internal sealed class RefreshBatches(Proposer proposer)
         }
     }
 
-    // All replicas store nearly the same backlog, so the others must wait while one scan is working through it.
+    // All replicas find nearly the same keys, so a remote replica's batch is redundant while another scan is processing them.
     private bool IsRedundant(Batch batch) =>
         batch.Request.From != _context.Self
         && (
@@ -100,7 +100,7 @@ internal sealed class RefreshBatches(Proposer proposer)
         return _context.NowMs >= batch.StartedMs + batch.DelayMs;
     }
 
-    // Leftover tombstones result from a failure and not from the current writers, so they throttle nothing.
+    // Only expiration scans affect the write throttle. Leftover tombstones result from a failure and not from current writers.
     private void Measure(Batch batch)
     {
         if (batch.Request.Scan is not (RefreshScan.NewlyDue or RefreshScan.StillDue) || IsOtherScanBehind(batch))

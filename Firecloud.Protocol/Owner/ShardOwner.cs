@@ -137,7 +137,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // that request arrived.
         foreach (var pendingOperation in state.TakeWaiting())
         {
-            // These requests were admitted before the size of the value was known, and each of them may copy the value.
+            // Check the capacity again, because each request may copy the value, whose size was unknown at admission.
             if (context.Calls.IsFull)
                 context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Busy));
             else

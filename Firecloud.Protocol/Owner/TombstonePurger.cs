@@ -55,8 +55,8 @@ internal sealed class TombstonePurger(ProposerContext context)
             PurgeOldest();
     }
 
-    // A member that is slower than the quorum would fall ever further behind, and no tombstone could be purged. The writes that
-    // a member has missed during an outage do not show its speed.
+    // Throttles deletes to the speed of the slowest member, which would otherwise fall ever further behind and block all purges.
+    // Writes from before the end of an outage are not measured, because they do not reflect the member's speed.
     private void Measure(AcceptCall call)
     {
         var isLate = context.NowMs - call.StartedMs > 2 * context.Limits.ThrottleAfterMs || context.Calls.IsBacklogHalfFull;

@@ -16,8 +16,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// <summary>Adds a lock to a key that has none.</summary>
     public void Lock(KeyState state, PendingOperation pending)
     {
-        // A refused transaction leaves a tombstone for each absent key, and purging needs every member. Clients that keep
-        // writing would otherwise exhaust the full stores.
+        // Refuse to lock an absent key while disks are full and a member is down. Unlocking it would leave a tombstone that
+        // cannot be purged without that member, so retrying clients would use up the remaining space.
         if (state.Latest!.Value is null && context.Reachability is { AreAllReachable: false, HasDiskSpace: false })
         {
             Reply(pending, ReplyStatus.DiskFull);
@@ -48,7 +48,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
-        // The attempt may have given up a Lock that still waits here. That lock would otherwise remain until its timeout.
+        // Reject the attempt's Lock requests that are still queued. Otherwise, they would lock the key until the lock times out.
         if (state.LockQueue is { } waiting)
             context.LockWaits.Take(waiting, (other, _) =>
                 other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other)
@@ -61,7 +61,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         }
         if (owner.IsFromEarlierCell(held.Version.Ballot) && state.ChosenUpTo < latest.Version)
         {
-            // Only a replica that has stored a pulled lock can distinguish its commit from a copy, and log it for the watches.
+            // Wait until a quorum has stored the lock that came from the previous cell. A replica without that lock would mistake
+            // the commit for a copied record, and would not report it to watchers.
             Reply(pending, ReplyStatus.NotReady);
             return;
         }
@@ -88,7 +89,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return true;
         if (!context.LockWaits.CanAdd(state.LockQueue, pending))
         {
-            // No waiting request will trigger the resolution. A recent lock is spared, because any client can fill the table.
+            // Report an overdue lock here, because no queued request will do so. A lock that is not overdue is left alone,
+            // because any client can fill the wait table.
             if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
                 context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
             Reply(pending, ReplyStatus.Busy);
@@ -124,7 +126,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
 
-    // A long timeout outlasts the requests that wait for it, so the key remembers when the first of them arrived.
+    // A long lock timeout outlasts the waiting requests, so its deadline is stored with the key when the first request arrives.
     private long GetResolveAtMs(KeyState state, TransactionLock held)
     {
         if (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs)

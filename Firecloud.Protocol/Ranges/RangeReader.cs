@@ -87,7 +87,7 @@ internal sealed class RangeReader(
 
     private int Shards => _configuration.Shards;
 
-    // The pages of a SCAN need random reads. Overlapping them would keep the replicas busy without a pause for other requests.
+    // No round starts during a SCAN round, because overlapping its random reads would leave replicas no time for other requests.
     private bool IsAtCapacity => _awaitingPages.Count == MaxRoundsInFlight || _awaitingPages.Exists(r => r.Request.InLeafOrder);
 
     private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);

@@ -55,8 +55,8 @@ internal sealed class AntiEntropy(
     // versions, so that comparisons take no larger share of the replicas' time than with small leaves.
     private const int VersionsPerPause = 1000;
 
-    // A repair pass is cheaper than comparisons if one in this many records is missing, or if as many records are missing as
-    // the second number states. Both costs grow with the size of the store, because the number of leaves is fixed.
+    // A repair pass is cheaper than comparisons if one in this many records is missing, or if MaxRecordsForComparisons records
+    // are missing. Both costs grow with the size of the store, because the number of leaves is fixed.
     private const int RecordsPerMissingRecord = 64;
     private const int MaxRecordsForComparisons = 512;
 
@@ -346,7 +346,7 @@ internal sealed class AntiEntropy(
         _missingRecords[sample.From] = missing;
         if (Pass is null && missing >= MinRecordsForPass && _nowMs >= _nextPassMs && HasQuorum)
         {
-            // Under load, the records may only be in flight.
+            // Check again after a delay before starting a repair pass, because the missing records may still be in flight.
             if (!isRecheck)
             {
                 (_recheck, _comparisonStartedMs) = ((sample, _nowMs + limits.PassDelayMs), _nowMs);
@@ -359,7 +359,7 @@ internal sealed class AntiEntropy(
             FinishComparison(limits.PauseMs);
             return;
         }
-        if (TooOldKeys.Count == 0) // The same keys may still be waiting.
+        if (TooOldKeys.Count == 0) // A non-empty queue may already contain these keys.
             tooOld.ForEach(key => TooOldKeys.Enqueue((key, 0)));
         if (keysToFetch.Count > 0)
             Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));

@@ -74,8 +74,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
             ? cell.GetArrivalEpoch(key.Shard(cell.Map.Shards.Count))
             : 0;
         var isLockFromOtherCell = record.Lock?.Version.Ballot.Epoch < arrivalEpoch;
-        // A failed condition on an expired value stores a tombstone with the version of that value. A pull can return an
-        // incomplete write of the source that is newer than the ingested value.
+        // A record from before the move is still a change if it replaces a different value. It can be the tombstone of an expired
+        // value, or an incomplete write from the source cell that is newer than the value copied earlier.
         var replacesValue = before.HasValue && (record.Value is null || record.Modified != before.Modified);
         var isCopyFromOtherCell = record.Modified.Ballot.Epoch < arrivalEpoch && !before.IsLocked && !replacesValue;
         if (!isLockFromOtherCell && (isCopyFromOtherCell || KeepsState(record, before)))

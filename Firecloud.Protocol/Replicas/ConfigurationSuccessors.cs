@@ -15,7 +15,7 @@ internal static class ConfigurationSuccessors
             return false;
         if (installed.StoredPlacement is not { } own)
             return true;
-        // An empty store has no cluster ID yet, and another cell may list the same address in the same slot.
+        // Compare the cell numbers, because an empty store has no cluster ID yet, and another cell may list the same address.
         return own.Cell == record.Configuration.Placement.Cell && !record.PredatesSuspensionOf(installed);
     }
 

@@ -31,7 +31,7 @@ internal sealed class Pacer(Func<long> nowMicros)
     // Time that was not used carries over for one tick of the replica, because a waiting step may start only at a tick.
     private const long MaxCreditMicros = 20_000;
 
-    // A longer step was probably interrupted by a pause of the whole process.
+    // The maximum time charged for one step. A longer step was probably interrupted by a process pause.
     private const long MaxChargedStepMicros = 50_000;
 
     private long _newRequests;

@@ -90,7 +90,8 @@ internal static class RangePageServer
     )
     {
         var maxRecords = Math.Clamp(request.MaxRecords, 1, MaxEntries);
-        // The margin lets a member with a few more records than the lead page cover the same interval.
+        // Raise the limits by a quarter, so that this page covers the same keys as the page that it is compared with, even if
+        // this member has a few more records.
         if (request.LeadHash is not null)
             (maxRecords, maxBytes) = (maxRecords + maxRecords / 4, maxBytes + maxBytes / 4);
         var entries = new List<PageEntry>();

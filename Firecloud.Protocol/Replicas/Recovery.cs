@@ -272,7 +272,8 @@ internal sealed class Recovery : IBulkTask
         return new StreamJoin(stream, _store, _limits);
     }
 
-    // A member that has not registered the incarnation can still complete a quorum with a lost vote after it has read its page.
+    // A page counts only if its sender had registered the new incarnation. Otherwise, the sender could later complete a quorum
+    // with this replica's lost vote, for a write that the page lacks.
     private bool IsAfterRegistration(RangePage page) => page.CrashVector[_self] >= Incarnation;
 
     private bool IsOutdated(int member, long incarnation) => _rules.Quorums.IsOutdated(_knownCrashVector[member], incarnation);

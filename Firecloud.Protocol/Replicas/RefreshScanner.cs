@@ -95,7 +95,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
             Rest(scan);
     }
 
-    // Keys that a scan has passed may now have another owner, or may not be due yet because the clock was set back.
+    // Restarts the scans, because keys that they have passed may have a new owner, or may be due again after a clock change.
     private void Restart(Configuration configuration, MemberSet usable)
     {
         (_configuration, _usable) = (configuration, usable);

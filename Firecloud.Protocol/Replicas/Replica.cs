@@ -144,7 +144,7 @@ internal sealed class Replica
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
-    // No response waits for bulk changes, but they may not fit into memory.
+    // Bulk changes need a sync although no response waits for them, because they could otherwise exhaust the memory.
     private bool HasUnsyncedBulkChanges => _hasRunBulkStep && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
@@ -391,7 +391,7 @@ internal sealed class Replica
     private void InstallConfiguration(ConfigurationRecord record)
     {
         Invariant.That(record.Configuration.Epoch >= Epoch);
-        // A pause would hold back the new configuration, which the hosting actor needs before it delivers another message.
+        // End snapshot pauses, because they would hold back the new configuration, which the hosting actor needs immediately.
         Snapshots.AbortPauses();
         if (record.Configuration.Epoch != _configuration.Epoch)
         {

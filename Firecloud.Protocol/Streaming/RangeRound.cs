@@ -81,7 +81,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     {
         KeyTotals[] totals = [.. Counted.Select(member => _pages[member]!.Totals)];
         var isCurrent = totals[0].Locked == 0 && Array.TrueForAll(totals, other => other == totals[0]);
-        // A replica that is far behind has usually missed more new keys than deletes.
+        // Use the highest count, because a lagging replica has usually missed more new keys than deletes.
         var largest = totals.MaxBy(other => other.Keys);
         return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent);
     }
@@ -141,7 +141,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             return false;
         if (page.HasMore && !(page.End is { } end && _order.Contains(request.Interval, end)))
             return false;
-        // The entries of a confirmation were checked with the lead page.
+        // A page that only confirms the hash of the round's first page shares its entries, which were already validated.
         if (entries.Count == 0 || (page.IsSame && request.LeadHash is not null))
             return true;
         for (var i = 1; i < entries.Count; i++)

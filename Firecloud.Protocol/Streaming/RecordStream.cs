@@ -33,7 +33,7 @@ internal sealed class RecordStream(
     Rules rules
 )
 {
-    /// <summary>The maximum number of rounds that have started and whose runs have not been taken.</summary>
+    /// <summary>The maximum number of rounds that have started and whose results have not been consumed.</summary>
     public const int MaxRounds = 4;
 
     private const int MaxRetryFactor = 8;
@@ -133,7 +133,8 @@ internal sealed class RecordStream(
         };
         if (last is not null)
         {
-            // A member has many more records than the lead page, so the later rounds would leave a gap.
+            // This round ended early, because a member has many more records than the lead page. Discard the later rounds, which
+            // would leave a gap.
             _rounds.Clear();
             (_leadRead, _unread) = (null, unread.After(interval, isReverse));
         }

@@ -17,7 +17,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
-    // The wait for pages extends that limit by up to this time, because one fetch serves the whole batch.
+    // Time spent waiting for pages extends MaxEvaluationMs by up to this much, because one fetch serves the whole batch.
     private const int MaxPageWaitMs = 100;
 
     // A transaction gets one additional timeout period for each multiple of this many keys.
@@ -160,7 +160,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             else
             {
-                // A failed compare-and-set does not return the owner's time.
+                // Estimate the shard owner's wall-clock time, because a failed compare-and-set does not return it.
                 state = state with { Number = context.NowMs + wallOffsetMs };
             }
             _result = state.Kind == ResultKind.Done ? Workspace.ReadFailure : state;
@@ -169,7 +169,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             key.Reset(state);
             foreach (var phase in Evaluate([key]))
                 yield return phase;
-            // An absent key has no version, so a compare-and-set can neither detect nor record that it existed in between.
+            // Fall back to a transaction if an absent key is watched, or is created and deleted again. Such a key has no version,
+            // so a compare-and-set can neither detect nor record that it briefly existed.
             var staysAbsent = key.Changes is { HasChanges: true, StaysAbsent: true };
             if (_mustRunAlone || Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any())
                 yield break;
@@ -301,7 +302,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             if (context.MultiCellMap is not null && TryRefuseUnavailable(result.Reason))
                 return;
-            // One unavailable key or invalid write must not fail the other commands, so they are repeated in smaller numbers.
+            // One unavailable key or invalid write must not fail the other commands, so they are retried in smaller batches.
             if (_batch.Count > 1 && (result.Reason != RefusalCode.TimedOut || _batch[0].Pipeline.SpansCells))
             {
                 _maxCommands = _batch.Count / 2;

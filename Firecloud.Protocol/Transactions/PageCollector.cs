@@ -62,7 +62,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
                 yield break;
             foreach (var phase in ExcludeReachable(read.Results[0]))
                 yield return phase;
-            read.Results = []; // Thousands of collectors can be in their grace periods.
+            read.Results = []; // Free the memory, because thousands of collectors can be waiting concurrently.
             if (!rules.Pages.IsWalkComplete(_unreadablePages))
                 yield break;
             if (_candidates.Count > 0)
@@ -99,7 +99,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
         }
     }
 
-    // The value that has replaced a tree can be large.
+    // Discards any value that is not a tree root, because such a value is not needed and can be large.
     private static OperationResult KeepOnlyRoot(Key _, OperationResult result) =>
         ValueKinds.IsTree(result.ValueKind) ? result : result with { Value = null };
 
@@ -131,7 +131,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
                 _candidates.Remove((root.Id, page.PageId));
                 if (page.Height == 0)
                     continue;
-                // A client can forge pages that share their children, which would make the walk exponentially long.
+                // Bound the walk, because a client can forge pages with shared children that make it exponentially long.
                 if (unvisited.Count < MaxUnvisitedPages && interiorIds.Add(page.PageId))
                     unvisited.Push(page with { Separator = default });
                 else

@@ -55,7 +55,7 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
         {
             foreach (var phase in Replace(preparedVersion, (prepared with { Leader = null }).Encode()))
                 yield return phase;
-            // A commit that cannot be stored must not keep its keys locked.
+            // If the commit cannot be stored, abort the attempt below, so that its keys do not stay locked.
             if (_result.Reason is not (RefusalCode.DiskFull or RefusalCode.BadRequest))
                 yield break;
         }

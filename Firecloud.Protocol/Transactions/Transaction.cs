@@ -21,7 +21,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // outcome.
     private const int MaxCommitReserveMs = 500;
 
-    // After this many failed attempts, all keys are locked, because the checks of the others might keep failing.
+    // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
     // The rounds of a large transaction take longer, so its lock timeout grows by one millisecond for this many keys.
@@ -231,7 +231,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     private IEnumerable<Phase> ReadAndCheck()
     {
-        // A transaction that holds no lock cannot be part of a deadlock, so it may wait for any holder.
+        // First wait for the key that blocked the last attempt. This cannot deadlock, because no other lock is held yet.
         if (_blockedKey is { NeedsLock: true } blocked)
         {
             _blockedKey = null;

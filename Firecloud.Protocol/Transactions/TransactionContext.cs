@@ -60,8 +60,8 @@ internal sealed class TransactionContext(
     public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
 
     /// <summary>
-    /// Gets a value indicating whether an owner has recently throttled a Finish. That phase normally runs in the background, but
-    /// its delay slows down a client only if the client waits for it. Delaying an earlier phase would prolong the locks.
+    /// Gets a value indicating whether a shard owner has recently throttled the unlock phase (Finish). Clients must then wait for
+    /// that phase instead of running it in the background. Throttling an earlier phase would hold the locks longer.
     /// </summary>
     public bool IsThrottled => NowMs < Volatile.Read(ref _throttledUntilMs);
 

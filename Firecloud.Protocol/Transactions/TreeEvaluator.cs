@@ -47,7 +47,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         try
         {
             var (tree, result) = TreeOperations.Apply(Open(key, GetRequiredType(operation)), operation);
-            // The caller does not need the root, and must not be charged for it.
+            // Truncate the root, because the caller does not need the rest and must not be charged for its memory.
             if (operation.IsRead)
                 return state with { Value = state.Value![..sizeof(long)] };
             if (result.Outcome == Outcome.Applied)
@@ -86,7 +86,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         var (gets, bytes) = (Pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), 0L);
         var phase = new Phase(gets, _deadlineMs - context.NowMs)
         {
-            // The pages of a forged tree can be much larger than their parents state.
+            // Enforce the read limit on the actual sizes, because forged pages can be much larger than their parents state.
             Filter = (_, result) =>
                 (bytes += result.Value?.Length ?? 0) > Pages.Limits.MaxTreeReadBytes ? result with { Value = [] } : result,
         };
@@ -113,7 +113,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     private static ValueKind? GetRequiredType(Operation operation) =>
         operation is CollectionOperation function ? function.Type : CollectionEdit.GetEditedType(operation);
 
-    // The write keeps the operation's rule for the expiration.
+    // The write is derived from the original operation, so that it has the same effect on the key's expiration.
     private static OperationResult Store(TransactionKey key, Operation operation, TreeCollection tree)
     {
         if (tree.Root is null)
@@ -131,7 +131,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         return result;
     }
 
-    // An evaluation whose pages are cached sends no request that could time out.
+    // Checks the deadline explicitly, because an evaluation whose pages are all cached sends no request that could time out.
     private void CheckTime(Key key)
     {
         if (context.NowMs > _deadlineMs)

@@ -57,7 +57,8 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
         }
     }
 
-    // The list is read while the key is locked, so a collector that later finds it empty also sees the outcome of the attempt.
+    // Checks that the restore is still in the list of running backups. The key is locked during the check, so a garbage collector
+    // that later finds the list empty also sees the outcome of the attempt.
     private IEnumerable<Phase> Verify(Transaction transaction, RunningBackup registration)
     {
         var list = transaction.CreateCheck([], [key]);
@@ -74,7 +75,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
         transaction.ReserveLockTime(PageWriter.EstimatePutMs(pages.Select(page => page.Value)));
         if (transaction.HasFailed)
             yield break;
-        // A collector may be about to delete the pages of an earlier attempt.
+        // Use a new tree ID, because garbage collection may be about to delete the pages of an earlier attempt.
         TreeId = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
         foreach (var round in pages.Select(CreatePagePut).Chunk(PageSet.MaxPagesPerRound))
         {

@@ -15,7 +15,7 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
 {
     private const int MaxPagesPerRound = 64;
 
-    // A forged tree that refers to its pages repeatedly could make the scan nearly endless.
+    // Detects repeated references to a page, with which a forged tree could make the scan nearly endless.
     private readonly HashSet<ulong> _visited = [];
 
     /// <summary>Gets the leaves that have been read. The host should remove them whenever it has advanced the iterator.</summary>
