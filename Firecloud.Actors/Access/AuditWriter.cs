@@ -40,7 +40,7 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
     private const int MaxArgumentsPerLine = 8;
 
     private readonly LogLimiter<(string User, IPAddress? Source)> _refusals = new(IntervalMs);
-    private readonly HashSet<IPAddress> _sources = []; // The configuration bounds the principals, but not the addresses.
+    private readonly HashSet<IPAddress> _sources = []; // Tracked to enforce MaxAddresses.
     private bool _hasRefusals;
 
     /// <summary>

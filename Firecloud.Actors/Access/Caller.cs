@@ -11,7 +11,9 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Access;
 
-/// <summary>The sender of a frame with its rights. Every actor that serves .NET clients authorizes them with this type.</summary>
+/// <summary>
+/// The identity and rights of a message's sender. Every actor that serves .NET clients authorizes them with this type.
+/// </summary>
 /// <param name="Principal">The rights of the sender.</param>
 /// <param name="Requester">The identity to which the sender's requests and quotas are charged.</param>
 internal readonly record struct Caller(Principal Principal, Requester Requester)
@@ -38,7 +40,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     {
         var (address, access) = (sender.Path.Address, node.Settings.Access);
         var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
-        // The address alone proves nothing, because a client can claim a host name before that name becomes a member's.
+        // If a secret is configured, a member must have used the members' secret. Its address alone proves nothing, because a
+        // client can claim a host name before that name becomes a member's.
         if (!access.HasSecret || peer is { Client: null })
         {
             var member = new Requester(address, Principal: null, IsTrusted: true);
@@ -75,8 +78,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             };
 
     /// <summary>
-    /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name, and a page as
-    /// its key. A commit slot is protected by its secret name, and its commit may name only keys that the caller may write.
+    /// Returns the reason why the caller may not send a request, or null if it may. A lock is authorized by its name, and a
+    /// collection page by the collection's key. A transaction's commit record is protected by its secret name, and may list only
+    /// keys that the caller may write.
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(

@@ -15,7 +15,9 @@ internal sealed class DenialAudit(ActorSystem system)
 
     private readonly AuditWriter _writer = new(Logging.GetLogger(system, "clients"), "requests", system.Time());
 
-    /// <summary>Logs a denial with its key or prefix. The name of a commit slot is omitted, because it is secret.</summary>
+    /// <summary>
+    /// Logs a denial with its key or prefix. The key of a transaction's commit record is omitted, because it is secret.
+    /// </summary>
     public void Log(NodeContext node, Caller caller, string operation, ReadOnlySpan<byte> key = default) =>
         Log(node, caller.Principal.Name, Caller.DescribeAddress(system, caller.Requester), operation, key);
 

@@ -48,7 +48,7 @@ internal static class StatusFilter
             Store = status.Store is { } store ? RemoveSize(store) : null,
         };
 
-    // The free space of an in-memory store reveals its exact size.
+    // Also hides the free space of an in-memory store, from which its exact size could be computed.
     private static StoreStatus RemoveSize(StoreStatus store) =>
         store with
         {

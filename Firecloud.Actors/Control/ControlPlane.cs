@@ -146,7 +146,8 @@ internal sealed class ControlPlane
     private Task RunSingletonAsync(CancellationToken cancellationToken) =>
         Task.WhenAll(RunBalancerAsync(cancellationToken), ScheduleCleanupAsync(cancellationToken));
 
-    // The cells take turns, so that their passes do not compete. Nothing waits for a response, so a failed cell delays no other.
+    // Requests a cleanup from one cell at a time, so that the cleanups do not compete. No response is awaited, so a failed cell
+    // does not delay the others.
     private async Task ScheduleCleanupAsync(CancellationToken cancellationToken)
     {
         await Task.Delay(FirstCleanupDelay * Interval, cancellationToken).ConfigureAwait(false);
@@ -166,7 +167,7 @@ internal sealed class ControlPlane
             cancellationToken
         );
 
-    // Returns the control address of a node that has joined, or the system's own address if this node must found the Akka
+    // Returns the control address of a node that has joined, or the system's own address if this node must bootstrap the Akka
     // cluster.
     private async Task<string> FindContactAsync(ControlSystem system, CancellationToken cancellationToken)
     {
@@ -182,7 +183,8 @@ internal sealed class ControlPlane
                 { } joined
             )
                 return joined.Address;
-            // Only a member of cell 0 that reaches a quorum may found, so an isolated node never does. Lower slots go first.
+            // Only a member of cell 0 that reaches a quorum may bootstrap the Akka cluster, so an isolated node never does.
+            // Members with a higher index wait longer before they do so.
             var rank = Array.FindIndex(statuses, status =>
                 status is { Serving: true, ScaleOut.Cell: 0 } && status.Address == $"{_settings.Address}"
             );
@@ -214,7 +216,8 @@ internal sealed class ControlPlane
         return "it lost contact with the majority of the members";
     }
 
-    // Of several Akka clusters, the one with the lowest slot of cell 0 remains. Nothing is sent while slot 0 is in this cluster.
+    // Returns true if this node must give up its Akka cluster for another one. The cluster that contains the lowest-numbered
+    // member of cell 0 wins, so no node is queried while member 0 is reachable in this cluster.
     private async Task<bool> IsSplitAsync(ControlSystem system, ControlPlaneStatus own, CancellationToken cancellationToken)
     {
         var map = _getMap();
@@ -228,7 +231,7 @@ internal sealed class ControlPlane
         );
     }
 
-    // A spare that a cell has taken keeps its role until it notices that.
+    // Corrects the Spare flags from the cluster map, because a newly assigned spare advertises its old role until it notices.
     private ControlPlaneStatus Publish(ControlSystem system)
     {
         var status = system.GetStatus();

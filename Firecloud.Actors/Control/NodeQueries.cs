@@ -63,7 +63,8 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         }
     }
 
-    // The address of a failed member may have been given to a node of another cluster. Without an ID, the members identify a map.
+    // The address of a failed member may have been given to a node of another cluster. If the cluster has no ID yet, the member
+    // lists are compared instead.
     private static bool IsOfCluster(NodeStatus status, ClusterMap map) =>
         status.ScaleOut is { Cells: [var first, ..] } scaleOut
         && scaleOut.ClusterId == ScaleOutStatus.FormatClusterId(map)

@@ -17,8 +17,8 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     private const string TransactionName = "Transaction";
     private const int MaxCommittedWrites = 16384;
 
-    // The writes of the commits that were logged in this interval. Each one exempts one Finish operation from the log. A keyed
-    // hash stands for the key, so that the size of the set is bounded.
+    // The writes whose transaction commit was logged in this interval, so that applying them is not logged again. Keys are stored
+    // as seeded hashes to bound the size of the set.
     private readonly HashSet<(string Principal, TransactionId Id, int KeyHash)> _committedWrites = [];
 
     // The collections for which a write of a page was logged in this interval. Omitting all such writes would let a client that
@@ -93,10 +93,10 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             return isLogged ? ($"Page.{operation.Kind}", [collection]) : null;
         }
         if (TransactionKeys.IsBackupList(key) && key.ShardHash != 0 && !isRefused)
-            return null; // A backup makes the same change in every shard.
+            return null; // A backup makes this change in every shard, so log it only once.
         if (operation.Step is { } step && !isRefused)
         {
-            // A client can bypass the library and write a locked key without a commit.
+            // Log a write that no logged commit covers, which a client can send by bypassing the library.
             if (!step.Writes || _committedWrites.Remove((principal, step.Id, key.GetHashCode())))
                 return null;
         }
@@ -107,7 +107,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         return (LockNames.IsLockKey(key.Span) ? $"Lock.{name}" : name, [key]);
     }
 
-    // The name of a slot is never logged, because a client that knows it can forge the outcome of a transaction.
+    // The key of a commit record (slot) is never logged, because a client that knows it can forge the outcome of a transaction.
     private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
         var commit = CommitRecord.Decode(remote.Operation.Value);

@@ -406,7 +406,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.Operations = operations;
         if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.UnfinishedCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
-        // Every member stores every value, so a node without large values knows that no member has requests to pace.
+        // Report the active users to the other members only if large values exist, because only those values are paced.
+        // The local check is sufficient, because every member stores every value.
         if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
             SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < AnnounceIntervalMs)

@@ -39,7 +39,7 @@ internal sealed class OtherCells
 
     public void OnConfigurationInstalled(Configuration configuration, long nowMs)
     {
-        // A single cell does not subscribe, because every client that connects causes these events.
+        // Subscribe to peer events only if there are other cells, because every connecting client also causes these events.
         if (configuration.Placement.HasOtherCells)
         {
             foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])

@@ -1,9 +1,10 @@
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Decides whether a node is overloaded, which means that requests keep waiting for its window.</summary>
+/// <summary>Decides whether a node is overloaded, which means that requests keep queuing behind its in-flight limit.</summary>
 internal sealed class OverloadDetector
 {
-    // A member's failure also fills the window, but the member is suspected before this time has passed.
+    // How long requests must queue before the node counts as overloaded. A member's failure also causes queuing, but is detected
+    // sooner than this.
     private const int MinBacklogMs = 100;
     private const int HoldMs = 2000;
 

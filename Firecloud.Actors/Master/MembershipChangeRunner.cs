@@ -78,7 +78,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         var cells = _node.OtherCells;
         foreach (var (cell, members) in cells.Responsive)
         {
-            // The members may have restarted between two ticks, in which case the lists are equal but not the same.
+            // Compare by reference, because members that restarted between two ticks produce a new list with equal content.
             if (_cells?.Responsive.GetValueOrDefault(cell) is { } previous && !ReferenceEquals(previous, members))
                 Maps.OnReachabilityChanged(cell);
         }

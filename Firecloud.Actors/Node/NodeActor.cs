@@ -255,7 +255,7 @@ internal sealed class NodeActor : UntypedActor
             ])
         );
 
-    // A client that claimed the host name of a node in another cell would otherwise receive the messages for that node.
+    // Prevents clients from claiming the address of a node in another cell, and thereby receiving that node's messages.
     private void ReserveCellAddresses()
     {
         var members = _node.Configuration.Placement.Map.LiveCells.SelectMany(cell => cell.Members);

@@ -26,17 +26,18 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private const int MaxBytesPerQuery = 1 << 20;
     private const int MaxSmallPhaseRequests = 16;
 
-    // A scan rests longer after many keys, which limits its share of the replica's time.
+    // The pause between scans grows by 1 ms per this many keys read, which limits the load on the replica.
     private const int KeysPerMsOfRest = 10;
 
-    // These limits bound the memory of a scan's collectors, and their number to 4,096.
+    // The minimum page quota of one collector, and the total for one scan. They bound memory and allow at most 4,096 collectors.
     private const int MinListedPages = 128;
     private const int MaxListedPagesPerScan = 8 * PageCollector.MaxListedPages;
 
     // Writers slow down while the running collectors have this many more garbage pages than live pages.
     private const int MaxExcessPages = 32_768;
 
-    // The same limit for the keys that wait for a backup. It is higher, so that a short backup delays no write.
+    // Like MaxExcessPages, but for garbage that must be kept until a backup ends. It is higher, so that a short backup delays no
+    // write.
     private const int MaxRetainedPages = 4 * MaxExcessPages;
 
     // The reads for one key cost about as much as deleting this many pages.
@@ -55,7 +56,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // The keys whose last collector has deleted nothing. Only the next full scan retries them.
     private readonly HashSet<Key> _deferred = [];
 
-    // The versions of a shard only increase, so a key that is not above the highest version of the previous full scan is idle.
+    // The highest record version seen in each shard. Versions only increase, so a key at or below the value from the previous
+    // full scan has not been written since.
     private readonly RecordVersion[] _highestSeen = new RecordVersion[node.Configuration.Shards];
     private RecordVersion[] _idleUpTo = new RecordVersion[node.Configuration.Shards];
     private Configuration _configuration = node.Configuration;
@@ -173,7 +175,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         );
     }
 
-    // A full member does not store new pages, so the first member with free space collects too.
+    // Selects the shards whose garbage this node collects: those for which it is the preferred owner, either among all responsive
+    // members or among those with free space. A full member stores no new pages and would miss them.
     private Predicate<int> GetShardFilter()
     {
         var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);
@@ -194,7 +197,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
         if (!isDue || _deferred.Contains(found.Key))
             return;
-        // An importing shard receives pages before their roots, so its page balances are meaningless.
+        // A shard that is being imported must wait too. Its pages arrive before their roots, so its garbage counts are wrong.
         if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
             Postpone(found.HasBackup ? shard : null);
         else if (_running.Add(found.Key))
@@ -282,12 +285,12 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     private sealed record Candidate(Key Key, long Garbage, long Live, RecordVersion Modified, bool HasBackup)
     {
-        // A listing includes the live pages, so its cost is proportional to the garbage only above this share.
+        // Finding garbage requires listing all pages of the key, which pays off only if at least a third of them are garbage.
         public bool IsWorthListing => 2 * Garbage >= Live;
 
         public bool IsBulk => !IsWorthListing && Live > MinListedPages;
 
-        // The margin is for the pages that are written before the listing ends.
+        // Twice the current page count, to allow for pages that are written during the listing.
         public int ListedPages => (int)Math.Clamp(2 * (Garbage + Live), MinListedPages, PageCollector.MaxListedPages);
 
         public long ExcessPages => Garbage > Live ? Garbage - Live + PagesPerKey : 0;
@@ -339,7 +342,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         }
     }
 
-    /// <summary>Limits the steps that are in flight. The oldest collector goes first, so that few of them hold a root.</summary>
+    /// <summary>
+    /// Limits the number of concurrent collector steps. The oldest collector goes first, so that few collectors keep a
+    /// collection's root in memory.
+    /// </summary>
     private sealed class Limiter(int maxInFlight)
     {
         private readonly PriorityQueue<Action, long> _waiting = new();

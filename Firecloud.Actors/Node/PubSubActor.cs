@@ -119,7 +119,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _router.SetConfiguration(_node.Configuration);
         if (!_node.Configuration.Placement.HasOtherCells)
             return;
-        // The coordinator keeps the sessions with the other cells open, so the transport's events are sufficient.
+        // Subscribing is enough to track the other cells' reachability, because the coordinator keeps their sessions open.
         foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
             Context.System.EventStream.Subscribe(Self, type);
         UpdateLinkStates(now);

@@ -14,8 +14,8 @@ namespace Firecloud.Actors.Node;
 
 /// <summary>
 /// Lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. The control plane starts each
-/// pass, and a timer takes over while its requests are missing. Only the first responsive member does this work, but it is
-/// harmless if several members do.
+/// pass, and a local timer does so if the control plane sends no requests. Only the first responsive member does this work, but
+/// it is harmless if several members do.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="ranges">The node's range actor.</param>
@@ -56,7 +56,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
             case Frame frame when node.TryDecode(frame, out var request) && request is CleanupRequest:
                 _fallbackDelay = 2 * SlotCleaner.Interval;
                 ScheduleNextPass();
-                // After a move of the singleton, a request can follow a pass so closely that slots in use would look idle.
+                // Ignore a request that closely follows the last pass, because slots in use would look idle. This can happen when
+                // the control plane's singleton moves to another node.
                 if (node.Time.MonotonicMs() >= _earliestRequestMs && TryStartPass())
                     node.Counters.CleanupsScheduled++;
                 break;
@@ -115,7 +116,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         }
     }
 
-    // A refused page ends the list.
+    // The enumeration ends early if a range read is refused.
     private async IAsyncEnumerable<RangeEntry> ListIdleAsync(RecordVersion[] idleUpTo)
     {
         for (var remaining = TransactionKeys.Slots; remaining is not null && !_isStopped; )

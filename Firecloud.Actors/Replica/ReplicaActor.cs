@@ -239,7 +239,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level != AccessLevel.Admin)
             return false;
         var backup = Sender;
-        // This node may have the address of a failed member of another cluster, whose backup must not save these records.
+        // Check the cluster ID, because another cluster's backup may contact this address if one of its members had it.
         if (request.ClusterId == _node.Configuration.GetClusterId(_node.ClusterId))
             _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), Respond);
         else
@@ -382,7 +382,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         if (output.MustSync)
             SyncThenSend(output.AfterSync);
-        // Large values can fill a small heap between two periodic checks.
+        // Check an in-memory store now, because large values can fill a small heap between two periodic checks.
         if (_store is MemoryRecordStore && _store.Poll().IsFull != _replica.DiskSpace.IsFull)
             CheckDiskSpace();
     }

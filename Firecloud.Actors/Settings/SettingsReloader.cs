@@ -219,7 +219,7 @@ internal sealed class SettingsReloader : IDisposable
             throw new ConfigurationException(
                 $"This change of {name} cannot be applied to a running node. Undo the change or restart the node."
             );
-        // A spare starts its data node with the reloaded configuration.
+        // A spare starts its data node with the reloaded configuration, so its address and data directory must not change.
         if (
             _initial.Join is not null
             && (next.Address, next.Storage.DataDirectory) != (_initial.Address, _initial.Storage.DataDirectory)

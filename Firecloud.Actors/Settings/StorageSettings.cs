@@ -12,7 +12,7 @@ internal sealed class StorageSettings
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
-    // Half of a small heap is not enough for the buffers of a busy node.
+    // Subtracted from the default store limit (half of the heap), so that a small heap still fits the buffers of a busy node.
     private const long HeapReserveBytes = 48 * MiB;
 
     // A spare node has no member index, so {node} in storage.data-dir expands to its address.

@@ -8,7 +8,7 @@ using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Spare;
 
-/// <summary>The place in a cell that a spare has taken.</summary>
+/// <summary>The cell and the member index to which a spare node has been assigned.</summary>
 /// <param name="Placement">The cell, and the map in which the spare first found its address.</param>
 /// <param name="Slot">The index of the spare in the cell's member list.</param>
 internal sealed record Assignment(Placement Placement, int Slot)
@@ -18,7 +18,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
     /// <summary>Gets the address under which the cell listed the spare.</summary>
     public Member Address => Configuration.Members[Slot];
 
-    /// <summary>Returns the place that a map gives to an address, or null if it gives none.</summary>
+    /// <summary>Returns the assignment of an address in a cluster map, or null if no cell lists the address.</summary>
     public static Assignment? Find(ClusterMap map, Member address) =>
         map.FindCell(address) is { } cell
             ? new Assignment(new Placement(cell.Id, map), cell.Configuration.Members.ToList().FindIndex(address.HasSameAddress))
@@ -46,7 +46,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
             return false;
         var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
         var (own, current) = (Configuration.Members[Slot], cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant);
-        // A cell that has lost all stores bootstraps again, and then lists all of its members as initial members.
+        // A lower join epoch is not a revocation. It means that the cell lost all stores and was bootstrapped again.
         var isBootstrappedAgain = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;
         return cell.State == CellState.Removed || !(current.HasSameStore(own) || isBootstrappedAgain);
     }
@@ -56,7 +56,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
     /// <param name="statuses">The statuses of the members of that entry that have responded.</param>
     public bool IsStoreObsolete(Cell cell, IEnumerable<NodeStatus> statuses)
     {
-        // A node that its cell has taken again is its own successor, and can only recover into an empty store.
+        // If the cell has added this node again, do not wait for its recovery, which cannot start until the old store is deleted.
         var isOwnSuccessor = cell.Members.Any(Address.HasSameAddress);
         return cell.State == CellState.Removed
             || statuses.Any(status => IsCurrent(status) && (isOwnSuccessor || HasRecovered(status)));
@@ -81,7 +81,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
                     : $"{member}"
             )
         );
-        // In a cluster with one cell, the ID would make a forced recovery wait for other cells.
+        // Omit the cluster ID if there is only one cell, because the ID makes a forced recovery wait for other cells.
         var clusterId = Placement.HasOtherCells ? $"cluster-id = \"{Placement.Map.ClusterId:x}\"" : "";
         return ConfigurationFactory.ParseString(
             $$"""

@@ -74,7 +74,8 @@ internal sealed class MapPoller
         _lastProblem = problem;
     }
 
-    // A member without a quorum may have an outdated map for any length of time, so the contact also changes occasionally.
+    // Keeps the node as the next contact only if it is ready, and occasionally drops it at random, because a member without a
+    // quorum may serve an outdated map indefinitely.
     private async Task<bool> TryContactAsync(string? node, CancellationToken cancellationToken)
     {
         var reply = node is null ? null : await _queries.GetConfigurationAsync(node, cancellationToken).ConfigureAwait(false);
@@ -88,7 +89,7 @@ internal sealed class MapPoller
     {
         List<Member> seeds = [.. _settings.Seeds];
         var problem = await DiscoverSeedsAsync(seeds).ConfigureAwait(false);
-        // A node accepts messages only under its own name, which can differ from the seed's spelling.
+        // Look up each seed's configured name first, because a node accepts no messages that are addressed to an alias.
         var names = seeds.Select(seed => UdpTransport.DiscoverAsync(_system, seed.Host, seed.Port));
         await foreach (var name in Task.WhenEach(names).WithCancellation(cancellationToken).ConfigureAwait(false))
         {

@@ -34,7 +34,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
             RequireUnused();
             if (isReadOnly)
                 return null;
-            // Fail now, and not when a cell needs this node.
+            // Test that the directory is writable, so that a problem appears at startup and not when a cell needs this node.
             Directory.CreateDirectory(Parent);
             File.WriteAllBytes(FilePath + ".new", []);
             File.Delete(FilePath + ".new");
@@ -71,7 +71,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
         StoreDirectory.DeleteIncomplete(storage.DataDirectory);
         if (Directory.Exists(storage.DataDirectory))
             StoreDirectory.MoveIncompleteAside(storage.DataDirectory);
-        // A previous store would make the next cell assume that this member has lost its state.
+        // Delete earlier stores too. Otherwise, the node would appear to have lost its state when it joins the next cell.
         foreach (var directory in StoreDirectory.GetPreviousStores(storage.DataDirectory))
             Directory.Delete(directory, recursive: true);
         DurableFiles.SyncDirectory(Parent);
@@ -100,7 +100,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
     /// <summary>Returns the free space for the data directory in bytes, or null if the node stores its data in memory.</summary>
     public long? GetFreeBytes() => storage.IsOnDisk ? new DriveInfo(Parent).AvailableFreeSpace : null;
 
-    // The assignment permits Clear to delete everything that is checked here, so none of it may belong to another node.
+    // Throws if the data directory shows signs of another node, whose data Clear would later delete.
     private void RequireUnused()
     {
         var directory = storage.DataDirectory;

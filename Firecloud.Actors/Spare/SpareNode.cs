@@ -119,7 +119,7 @@ internal sealed class SpareNode : IAsyncDisposable
         }
     }
 
-    // Until the successor has recovered, this store may hold one of only two copies of a write.
+    // Waits until this node's replacement has recovered. Until then, the local store may hold one of only two copies of a write.
     private async Task WaitForSuccessorAsync(Assignment assignment, CancellationToken cancellationToken)
     {
         _log.Info(
@@ -168,7 +168,7 @@ internal sealed class SpareNode : IAsyncDisposable
                     _directory.Save(assignment);
                     return assignment;
                 }
-                // The free space is a role in Akka.Cluster, so the spare must join again to advertise a significant change.
+                // Free space is advertised as an Akka.Cluster role, which is fixed, so the spare rejoins after a large change.
                 var freeBytes = _directory.GetFreeBytes();
                 var hasChanged = freeBytes < 0.75 * advertised.FreeBytes || 0.75 * freeBytes > advertised.FreeBytes;
                 if (map.ClusterId == advertised.ClusterId && !hasChanged)
@@ -201,7 +201,7 @@ internal sealed class SpareNode : IAsyncDisposable
             _node = node;
             while (!revocation.Task.IsCompleted && !system.WhenTerminated.IsCompleted)
             {
-                // The data node learns of the removal of its cell from the other cells, provided that it has received a map.
+                // Poll only if the data node has no map yet. Afterward, the other cells notify it if its cell is removed.
                 if (!_poller.Merge(node.Cells.Placement.Map))
                     await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
                 if (!TryRevoke(_poller.Map!))
@@ -211,7 +211,7 @@ internal sealed class SpareNode : IAsyncDisposable
         }
         catch (StoreRefusedException)
         {
-            // The process may have crashed after the store had recorded the node's removal.
+            // The store also refuses to open if the node was removed just before a crash, so check the map for a removal.
             for (var attempt = 0; attempt < RevocationPolls && !TryRevoke(_poller.Map!); attempt++)
                 await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
             if (TryRevoke(_poller.Map!))

@@ -93,7 +93,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             OnClientRequest((WatchRequest)message, caller, now);
     }
 
-    // The hub shares a channel only between requests that select the same keys, so restricting the request is sufficient.
+    // Only the request is restricted to the caller's keys. Responses need no filter, because the hub shares them only between
+    // requests that select the same keys.
     private void OnClientRequest(WatchRequest request, Caller caller, long now)
     {
         if (caller.Restrict(ref request) is { } denial)

@@ -55,7 +55,7 @@ internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, ID
     private async ValueTask<ReadResult> ReadHandshakeAsync(CancellationToken cancellationToken)
     {
         var result = await _input.ReadAsync(cancellationToken).ConfigureAwait(false);
-        // A handshake keeps its turn while input is available, so that it waits only once for each flight of messages.
+        // Do not queue again if this is already a handshake thread, so that each flight of TLS messages waits only once.
         if (Thread.CurrentThread.Name == ThreadName)
             return result;
         _input.AdvanceTo(result.Buffer.Start);

@@ -18,7 +18,7 @@ internal static class TlsFiles
         try
         {
             var content = File.ReadAllBytes(file);
-            // The parsers skip an incomplete block, which would silently drop an intermediate certificate or a CA.
+            // Reject an incomplete PEM block, because the parsers would silently skip that intermediate certificate or CA.
             return content.AsSpan().Count("-----BEGIN"u8) == content.AsSpan().Count("-----END"u8)
                 ? parse(content)
                 : throw new CryptographicException("The file is truncated.");

@@ -95,7 +95,7 @@ internal sealed class UserRegistry
         }
     }
 
-    // The caller holds the turn of each source. The last source is the client's address.
+    // The caller holds the Turn semaphore of each source. The last source is the client's address.
     private async Task<LoginResult> AttemptAsync(
         string name,
         byte[] password,

@@ -155,7 +155,8 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
         var key = new Key(request.Key);
         var claim = ReservedKeys.CreateInShard(key.ShardHash, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
-        // The node's own floor is too low if the shard has had no owner since a restart, and the PUT would then end as unknown.
+        // Read the version for the claim from the key's owner. The locally known lower bound is too low if the shard has had no
+        // owner since a restart, and the outcome of the PUT would then be unknown.
         var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
         var read = await RunAsync(peek, client);
         if (read.Kind != ResultKind.Done)

@@ -82,7 +82,7 @@ internal sealed class FairWorkQueue : IDisposable
                 return;
             }
             _turns.Enqueue(flow, turn, Math.Max(1, cost.Ticks));
-            // A busy thread checks the queue after its turn.
+            // Wake a thread only if both are idle or one runs long work. Otherwise, the busy thread takes this item next.
             if (_first.IsLong || _second.IsLong)
                 Monitor.PulseAll(_turns);
             else if (_first.Principal is null && _second.Principal is null)

@@ -149,7 +149,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return PrefixDeletion.DeletePagesAsync(
             interval,
             pages,
-            ClientOperations.Delete, // It is not blind, so that concurrent commands do not both count a key.
+            ClientOperations.Delete, // Not a blind write, so that two concurrent commands cannot both count the same key.
             DeleteKeysAsync,
             new ProgressStep("delete", null),
             cancellationToken

@@ -123,7 +123,7 @@ internal sealed class KeyEndpoints
             return true;
         });
 
-        // One element can need its own leaf and both neighbors. Only names with colliding hashes need more.
+        // The limit allows for the page of one element and both neighboring pages. Only hash collisions can require more.
         void Charge(long bytes)
         {
             if (bytes > 4L * maxBytes)

@@ -78,7 +78,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
                 Audit();
         }
 
-        // The entry is written before the response, whose transfer the client can delay.
+        // The audit entry is written before the response, whose transfer the client can delay.
         async Task<TxnResult> ExecuteAsync(TxnSize size)
         {
             try

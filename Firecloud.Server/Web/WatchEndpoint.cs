@@ -27,7 +27,7 @@ internal sealed class WatchEndpoint
     // The maximum number of watched key prefixes. A prefix still counts toward this limit for a short time after its watch ends.
     private const int MaxPrefixes = 128;
 
-    // An idle watch reports progress every 3 s, so each report sends a heartbeat.
+    // Shorter than the 3 s between the progress reports of an idle watch, so that each report triggers a keep-alive.
     private const int KeepAliveMs = 2000;
 
     // A slow client makes its watch hold this many values until they have been sent.

@@ -132,7 +132,7 @@ internal sealed class WebServer : IAsyncDisposable
             return;
         }
         await _metrics.PrefetchStatusAsync();
-        // The exporter blocks other scrapes while it writes a response, so it must not write to a client that may be slow.
+        // Buffer the response, because the exporter blocks other scrapes while it writes, and the client may be slow.
         var body = context.Response.Body;
         using var buffer = new MemoryStream();
         context.Response.Body = buffer;

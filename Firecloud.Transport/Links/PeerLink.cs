@@ -473,7 +473,7 @@ internal sealed class PeerLink
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
-        // A member has sessions with many clients and with the nodes of other cells, and most of these sessions are idle.
+        // A member sends fewer keep-alives to clients and to nodes of other cells, because these many sessions are mostly idle.
         _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _node.Routes is not null, nowUs);
         if (_peer.IsPersistent)
             return;

@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // The backlog tracks the frames that are queued in Akka.Remote. Without an association, there is no way to see them leave
-        // the queue. A backlog that never drains then sends the next frame through Akka too, which preserves the order.
+        // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it. Without an association, use a new
+        // backlog that never drains, which forces the next frame through Akka too.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

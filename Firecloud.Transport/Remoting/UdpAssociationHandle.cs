@@ -75,8 +75,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
         _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false);
-        // Akka ignores Disassociated until it has written its handshake. If a closed association rejected that write, the peer
-        // would be unreachable until the handshake times out.
+        // If the association is already closed, report Akka's first write (its handshake) as successful. Akka ignores
+        // Disassociated until then, so the peer would otherwise be unreachable until the handshake times out.
         if (_isAkkaBackpressured)
             return !_hasWritten && _association.Sender.IsClosed && _owner.CountDropped();
         _hasWritten = true;

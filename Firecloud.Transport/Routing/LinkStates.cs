@@ -132,7 +132,7 @@ internal sealed class LinkStates
     /// </summary>
     public void CompensateForPause(long pauseUs, long nowUs)
     {
-        // The receive thread may already have recorded a datagram after the pause, which must not move into the future.
+        // Cap the result at the current time, because a datagram may already have been recorded after the pause.
         long Shift(long atUs) => atUs == Never ? Never : Math.Max(atUs, Math.Min(atUs + pauseUs, nowUs));
         for (var member = 0; member < Count; member++)
         {

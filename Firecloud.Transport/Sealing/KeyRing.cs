@@ -61,7 +61,7 @@ internal sealed class KeyOwner(string name, bool isClient)
 
     public void Add(SecretKey key) => _keys = [.. _keys, key];
 
-    /// <summary>Takes over the keys of a newer version of this identity. Unchanged keys keep their objects.</summary>
+    /// <summary>Replaces the keys with those of a reloaded identity, and reuses the instances of unchanged keys.</summary>
     public KeyOwner Adopt(KeyOwner next)
     {
         _keys =

@@ -114,7 +114,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     public void AllowForLateness(long pauseUs, int multiplier, long nowUs)
     {
         _multiplier = multiplier;
-        // The receive thread may already have recorded a round trip after the pause, which must not move into the future.
+        // Cap the result at the current time, because a round trip may already have been recorded after the pause.
         long Shift(long atUs) => Math.Max(atUs, Math.Min(atUs + pauseUs, nowUs));
         (LastRoundTripUs, _lastAckAtUs) = (Shift(LastRoundTripUs), Shift(_lastAckAtUs));
         _awaitingAckSinceUs = Shift(_awaitingAckSinceUs);

@@ -45,7 +45,7 @@ internal static class SecretFile
         return $"other users can read or modify the file {path}. Restrict access with: chmod 600 {path}";
     }
 
-    // A long path without dots is also valid Base64, but it starts with an existing directory.
+    // A long path without dots is also valid Base64, so text that starts with an existing directory is not treated as a secret.
     private static bool IsSecret(string word) =>
         Secrets.FindWeakness(word) is null && !(word.IndexOf('/', 2) is > 0 and var end && Directory.Exists(word[..end]));
 }

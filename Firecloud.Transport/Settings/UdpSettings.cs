@@ -242,7 +242,7 @@ internal sealed class UdpSettings
             InitialWindowBytes = Math.Min(64 * 1024, sendWindowBytes),
             SendWindowBytes = sendWindowBytes,
             ReceiveWindowBytes = 2 << 20,
-            // This is only a safety limit, because Akka keeps refused messages in an unbounded buffer.
+            // The limit is generous, because rejecting a message only moves it to Akka's unbounded buffer.
             QueueCapBytes = Math.Max(maxFrameBytes, AvailableMemory.GetFraction(64 << 20, divisor: 16)),
             MaxMessageBytes = maxFrameBytes + FrameSlackBytes,
             MaxAssociations = 64, // Two nodes normally need two, and restarted associations temporarily need more.

@@ -19,7 +19,7 @@ internal static class UnknownKeys
         if (paths.Except(known).FirstOrDefault() is not { } path)
             return;
         var nearest = known.MinBy(k => (EditDistance(WithoutSections(k), WithoutSections(path)), EditDistance(k, path)))!;
-        // A distant name is an unrelated setting, and following the suggestion could weaken security.
+        // Suggest only a close match, because changing an unrelated setting could weaken security.
         var name = WithoutSections(path);
         var isSimilar = EditDistance(WithoutSections(nearest), name) <= Math.Clamp(name.Length / 3, 1, 3);
         var suggestion = isSimilar ? $" Did you mean {nearest}?" : "";

@@ -133,7 +133,7 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
-            // Dispose waits for a blocked receive call, which it cannot interrupt on every system.
+            // Poll with a timeout, because on some systems Dispose cannot interrupt a blocked receive and would hang.
             while (!Platform.UsesLinuxApis && !_socket.Poll(ClosePollIntervalUs, SelectMode.SelectRead))
             {
                 if (_closed)

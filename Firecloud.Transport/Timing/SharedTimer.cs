@@ -16,7 +16,7 @@ internal sealed class SharedTimer : IRunnable
     /// <summary>The time from the end of one tick to the start of the next, in milliseconds.</summary>
     public const int TickMs = 200;
 
-    // A job with a longer interval would cause more ticks than it saves wake-ups if it were the only job.
+    // Jobs with longer intervals use their own timer, because keeping this timer ticking for them could add wake-ups.
     private const int MaxIntervalMs = 10 * TickMs;
 
     private readonly TimeProvider _time;

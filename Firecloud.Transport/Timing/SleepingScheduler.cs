@@ -72,8 +72,8 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         ICancelable cancelable
     )
     {
-        // Only messages share a timer, because an arbitrary action could block the other jobs. Virtual time has no wake-ups to
-        // save.
+        // Only messages share a timer, because an arbitrary action could block the other jobs. The timer is not shared under a
+        // test clock, where sharing saves nothing.
         Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharesTimer: Time == TimeProvider.System);
     }
 
@@ -182,7 +182,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
         private void OnSharedTick()
         {
-            // A stopped job stays in the shared timer until it is due.
+            // This callback also runs for a stopped job, because jobs cannot be removed from the shared timer.
             if (!Volatile.Read(ref _isStopped))
                 Run();
         }

@@ -88,7 +88,9 @@ internal static class CollectionCommands
 
     /// <summary>Reads the collection in the command's first key, which is empty if the key does not exist.</summary>
     /// <param name="call">The command.</param>
-    /// <param name="read">Computes the result. It runs again after missing pages, and must then select the same elements.</param>
+    /// <param name="read">
+    /// Computes the result. It is rerun after missing pages are fetched, and must select the same elements.
+    /// </param>
     /// <param name="respond">Writes the result.</param>
     public static ResponseWriter Read<T>(CommandCall call, Func<Collection, T> read, Action<RespWriter, T> respond)
     {
@@ -190,10 +192,10 @@ internal static class CollectionCommands
         var query = new CollectionQuery { Order = CollectionOrder.Shuffled, Seed = Random.Shared.Next() }.Take(0, count);
         if (count >= 0)
             return Read(call, collection => collection.Select(query), call.Count == 2 ? CollectionResponses.WriteFirst : Write);
-        // One further pick proves that the count exceeds the limit.
+        // Cap the count at one more element than can fit, which is enough to trigger the size error below.
         var pickCount = (int)-Math.Max(count, -1 - (maxBytes / HashValue.FieldOverheadBytes));
         call.IsLong = pickCount > MaxShortPickCount;
-        // Only the size of the elements that are read is reserved, so their repeats are not kept in memory.
+        // Repeat elements only while writing the response, because memory is reserved only for the elements that are read.
         return Read(call, ReadCandidates, (writer, read) =>
         {
             var (members, areDrawn) = read;

@@ -22,7 +22,7 @@ internal enum SetOperator
 /// <param name="inputCount">The number of inputs, which is at least 1.</param>
 internal sealed class Combination(SetOperator op, int inputCount)
 {
-    // Looking up a member costs about as much as reading and sorting this many.
+    // Looking up one member costs about as much as reading and sorting this many members.
     private const int LookupCost = 2;
     private const int SampleGrowthFactor = 8;
 
@@ -101,7 +101,7 @@ internal sealed class Combination(SetOperator op, int inputCount)
             }
             catch (PagesMissingException)
             {
-                lacksPages = true; // One round then fetches the pages of all inputs.
+                lacksPages = true; // Continue, so that the missing pages of all inputs are fetched together.
             }
             bytes += (IsSearched(input) ? candidates : members[input]).Sum(member => (long)member.Name.Count);
             CheckSize(input, bytes, maxBytes, "bytes");
@@ -152,7 +152,9 @@ internal sealed class Combination(SetOperator op, int inputCount)
     /// <summary>A set or a sorted set with its key and its number of members.</summary>
     internal sealed record Input(Key Key, Collection Collection, long Count)
     {
-        /// <summary>Selects members. Corruption is reported for this key, although the read of another key is running.</summary>
+        /// <summary>
+        /// Selects members, and attributes any corruption to this input's key instead of the key being executed.
+        /// </summary>
         public CollectionMember[] Read(Func<Collection, IEnumerable<CollectionMember>> select)
         {
             try

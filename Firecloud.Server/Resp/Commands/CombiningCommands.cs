@@ -105,7 +105,7 @@ internal static class CombiningCommands
     }
 
     // The read of the last key computes the result from all collections, because their sizes determine what to read from each.
-    // The reads name no type, so that no prefetch runs them out of order.
+    // The reads specify no collection type, which keeps prefetching from running them out of order.
     private static Func<(string?, ArraySegment<CollectionMember>)> ReadInputs(
         CommandCall call,
         byte[][] keys,
@@ -128,7 +128,7 @@ internal static class CombiningCommands
             if (key != distinct[^1])
                 return;
             result = GetError() is null ? compute(Array.ConvertAll(keys, name => inputs[name])) : [];
-            inputs.Clear(); // A tree refers to all pages that the group has read.
+            inputs.Clear(); // Frees the fetched pages, which the collections would keep alive.
         }
 
         // The commands for sorted sets also accept sets, whose members have the score 1.

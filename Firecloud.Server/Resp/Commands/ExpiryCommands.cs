@@ -120,7 +120,7 @@ internal static class ExpiryCommands
 
     private static ResponseWriter GetExpiry(CommandCall call, long unitMs, bool isAbsolute)
     {
-        // A Peek also returns the owner's time, by which the value expires.
+        // Unlike a get, a peek also returns the time of the key's owner, from which the remaining lifetime is computed.
         var get = call.Submit(call[1], TransactionStep.WaitingPeek);
         return writer =>
         {

@@ -16,8 +16,7 @@ internal static class KeyCommands
     private const CommandFlags Read = CommandFlags.ReadOnly;
     private const CommandFlags Fast = CommandFlags.Fast;
 
-    // Deletes a key and reports whether the key existed. The old value is not returned, because many large values could exceed
-    // the client's memory limit.
+    // The delete commands do not fetch the old values, because many large values could exceed the client's memory limit.
     public static readonly CommandSpec[] All =
     [
         new("DEL", -2, Write)
@@ -230,7 +229,7 @@ internal static class KeyCommands
         return StringCommands.RespondWithApplied(SubmitCopy(call, replace).Put);
     }
 
-    // Pages belong to their key, so a tree is copied element by element.
+    // A large collection is copied element by element, because its pages cannot be shared with another key.
     private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, bool replace)
     {
         var destination = replace ? null : call.Submit(call[2], Operation.Get);

@@ -66,7 +66,7 @@ internal static class PopCommands
             call.Submit(key, Operation.Get);
             pops.Add(call.SubmitDependent(key, () =>
                 {
-                    hasEnded = EndsSearch(previous) || (hasEnded && previous != pops[0]); // Each evaluation starts a new search.
+                    hasEnded = EndsSearch(previous) || (hasEnded && previous != pops[0]); // Ignores hasEnded from a previous run.
                     return hasEnded ? null : operation;
                 }));
         }

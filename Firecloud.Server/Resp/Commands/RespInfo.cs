@@ -104,7 +104,7 @@ internal static class RespInfo
             ],
             "replication" => [("role", "master"), ("connected_slaves", 0)],
             "cpu" => GetCpuFields(),
-            // Clients send INFO whenever they connect, so counting the keys of a prefix would be too slow.
+            // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
             "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],
             "keyspace" => await GetKeyspaceFieldsAsync(call),
             _ => await GetFirecloudFieldsAsync(server),
@@ -125,7 +125,7 @@ internal static class RespInfo
         }
         catch (RangeRefusedException)
         {
-            // The counts from above remain.
+            // Keep the fallback counts that were set above.
         }
         return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
     }

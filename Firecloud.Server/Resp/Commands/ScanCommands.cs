@@ -116,7 +116,8 @@ internal static class ScanCommands
             );
             if (anchor is { } start)
                 return await ReadInKeyOrderAsync(call, ranges, interval with { Start = start.Bytes }, options);
-            // The position is lost. Starting again in hash order can only repeat keys, and its cursors cannot be lost again.
+            // The cursor's key is no longer known, so restart in hash order. This may repeat keys but skips none, and hash order
+            // cursors always stay valid.
             cursor = 0;
         }
         return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
@@ -140,7 +141,8 @@ internal static class ScanCommands
         return new KeyPage([.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => e.Key)], next % leaves);
     }
 
-    // Reads one key more than the client has requested. That key is the anchor, and its absence ends the iteration.
+    // Reads one key more than the client has requested. The next call resumes at that key. If there is none, the scan is
+    // complete.
     private static async Task<KeyPage> ReadInKeyOrderAsync(
         CommandCall call,
         UserRanges ranges,
@@ -164,7 +166,7 @@ internal static class ScanCommands
         return writer => writer.Bulk(key);
     }
 
-    // Returns the keys of the first leaf with keys that follows a random position in hash order.
+    // Returns the keys of the first nonempty hash bucket at or after a random position.
     private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
     {
         var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);

@@ -59,7 +59,7 @@ internal static class ServerCommands
             Since = "2.6.0",
             Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => WriteTime(writer, call.Server.Time),
-            // The responses of a batch are written after all its commands, which would read the clock too late.
+            // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
             RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
             Run = call => Task.FromResult(call.Spec.Plan!(call)),
         },
@@ -93,7 +93,7 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
-        // During a shard move, the source and the target cell both count the keys that have been copied.
+        // Scan the keys during a shard move, because the counters of the source and target cells both include the copied keys.
         var isMoving =
             call.Server.Node.Cells.Placement is { HasOtherCells: true } placement
             && placement.Map.Shards.Any(shard => shard.Source is not null);

@@ -96,7 +96,7 @@ internal sealed class RespConnection : IClientContext
                     await Task.Yield();
                 if (!await _output.FlushAsync())
                     throw new OperationCanceledException();
-                await _reader.ReadAheadAsync(); // A disconnect is visible only after the input that precedes it.
+                await _reader.ReadAheadAsync(); // A disconnect can be detected only by reading all input before it.
             }
         }
         finally
@@ -159,7 +159,7 @@ internal sealed class RespConnection : IClientContext
         }
         finally
         {
-            // A script that ends from now on commits nothing, so the audit log cannot miss its keys.
+            // Close the flow before auditing, so that a running script cannot commit writes that the audit log would miss.
             Account.Flow.Close();
             Interlocked.MemoryBarrier();
             await LeaveEventLoop(); // Removing many subscriptions takes milliseconds.
@@ -184,7 +184,7 @@ internal sealed class RespConnection : IClientContext
         _input.Wake();
     }
 
-    // A socket remains connected after the client has closed only its sending side, but not after a reset.
+    // Stops work immediately after a TCP reset. After a half-close, the socket is still connected, and reads get a grace period.
     private void OnInputEnded()
     {
         if (_context.Features.Get<IConnectionSocketFeature>()?.Socket is { Connected: false })

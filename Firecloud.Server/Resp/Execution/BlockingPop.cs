@@ -12,7 +12,7 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="call">The command.</param>
 internal sealed class BlockingPop(CommandCall call)
 {
-    // The memory of a key's queue, of the position in it, and of a read's result.
+    // The estimated memory per awaited key: its wait queue, this client's entry in the queue, and one read result.
     private const int BytesPerKey = 512;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
@@ -56,7 +56,8 @@ internal sealed class BlockingPop(CommandCall call)
                 mayFail |= state.Kind != ResultKind.Done || (state.Number > 0 && state.ValueKind != waiter.Type);
                 mayHaveElements |= state.Number > 0 && state.ValueKind == waiter.Type;
             }
-            // The pop reports the error. Later, a key that gets another type does not end the wait, as in Redis.
+            // If the first check fails or finds a wrong type, pop immediately to report the error. As in Redis, a later change of
+            // type does not end the wait.
             var mustPop = isFirst && mayFail;
             if (!mustPop)
                 await Client.BlockAsync(() => waiter.IsWoken || waiter.HasTimedOut || waiter.Error is not null);
@@ -64,7 +65,8 @@ internal sealed class BlockingPop(CommandCall call)
                 return Stop();
             if (waiter.Error is { } error)
                 return Responses.Fail(error);
-            // The response may be null only if the keys have been empty, even if their elements were meant for older waiters.
+            // Before timing out, try to pop even elements meant for older waiters, because null must mean that the keys were
+            // empty.
             if ((mustPop || mayHaveElements || waiter.IsWoken) && await PopAsync() is { } response)
                 return response;
             if (waiter.HasTimedOut)
@@ -72,7 +74,7 @@ internal sealed class BlockingPop(CommandCall call)
         }
     }
 
-    // Returns null if the keys are empty. A refused pop is repeated, because some workers exit after an error.
+    // Returns null if the keys are empty. A refused pop is repeated, because some job queue clients exit after an error.
     private async Task<ResponseWriter?> PopAsync()
     {
         for (var startedAt = Stopwatch.GetTimestamp(); ; await Task.Delay(RetryDelay, call.Account.Terminated))
@@ -117,7 +119,7 @@ internal sealed class BlockingPop(CommandCall call)
         return buffer.WrittenSpan is [(byte)'_', ..] or [(byte)'*' or (byte)'$', (byte)'-', ..];
     }
 
-    // A client that has exited looks like one that has closed only its sending side, and would lose the element.
+    // Gives up without popping when the input has ended. The client may have exited, in which case the element would be lost.
     private ResponseWriter Stop()
     {
         Client.Close();

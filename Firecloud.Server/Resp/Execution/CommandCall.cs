@@ -39,7 +39,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets or sets the message that the command publishes, or null.</summary>
     public PendingMessage? Message { get; set; }
 
-    /// <summary>Gets or sets the form in which a group evaluates the command, or null if it has none yet.</summary>
+    /// <summary>Gets or sets the object that executes this command in a transaction, or null if there is none yet.</summary>
     public StoreCommand? Command { get; set; }
 
     /// <summary>Gets or sets the commands of an EXEC that have not yet been written to the audit log.</summary>
@@ -180,7 +180,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         );
     }
 
-    /// <summary>Returns the use that one of the command's operations makes of its key.</summary>
+    /// <summary>Returns an operation's key, whether the operation may write it, and whether it needs the current value.</summary>
     public KeyUse GetUse(RespRequest request) =>
         new(request.Key, !request.Operation.IsRead, !request.Operation.IsBlind && !Spec.IgnoresValues);
 

@@ -57,7 +57,7 @@ internal static class CommandRules
             return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
         if (GetDatabaseError(call) is { } wrongDatabase)
             return wrongDatabase;
-        // A script is refused with its own error if it has too many keys.
+        // Scripts are exempt from this check, because they report too many keys with a different error.
         var hasKeyCount = spec.Keys.CountAt > 0 && !spec.RunsScript;
         if (spec.Keys.Last >= 0 && !hasKeyCount)
             return null;
@@ -69,7 +69,7 @@ internal static class CommandRules
             : null;
     }
 
-    // Some clients continue after a refused SELECT, and would then use database 0 in place of the one that they selected.
+    // Refuses key access after a failed SELECT, because some clients ignore that error and would unknowingly use database 0.
     private static string? GetDatabaseError(CommandCall call)
     {
         var (spec, session) = (call.Spec, call.Session);

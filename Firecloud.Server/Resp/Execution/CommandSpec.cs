@@ -174,7 +174,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public bool IgnoresValues { get; init; }
 
     /// <summary>
-    /// True if the command reads or compares versions. The intermediate states of a group have no version, so the command runs
+    /// True if the command reads or compares versions. Uncommitted values in a transaction have no version, so the command runs
     /// alone, and its operations are sent directly to the owners.
     /// </summary>
     public bool UsesVersions { get; init; }

@@ -78,7 +78,7 @@ internal sealed class GroupExecutor(ServerContext server)
 
     private async Task RunAsync(GroupQueue queue, CommandGroup group, string user)
     {
-        // The requests of a single connection are discarded when it ends, but its locks must still be removed.
+        // A connection's flow discards its requests on disconnect, so locks are released through a separate flow.
         var sharedFlow = new Flow(user);
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
         try
@@ -104,7 +104,7 @@ internal sealed class GroupExecutor(ServerContext server)
         List<CommandGroup> ready;
         lock (queue)
             ready = queue.Remove(group);
-        // A group without store operations completes synchronously, so starting it here could overflow the stack.
+        // Use the thread pool, because groups without store operations complete synchronously and could overflow the stack.
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
     }

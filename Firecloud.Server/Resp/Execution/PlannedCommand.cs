@@ -9,12 +9,12 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>A command whose operations are evaluated in a group instead of being sent to the owners.</summary>
+/// <summary>A command whose operations run on a transaction's local copy of the keys instead of on the keys' owners.</summary>
 internal sealed class PlannedCommand : StoreCommand
 {
     private const int MinCompactedBytes = 16 * 1024;
 
-    // An operation on a tree counts each node several times, but searches it instead of processing all of its bytes.
+    // Scales down the bytes charged for a paged collection, whose tree nodes are counted repeatedly but only searched.
     private const int TreeCostDivisor = 8;
 
     private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
@@ -111,7 +111,7 @@ internal sealed class PlannedCommand : StoreCommand
                 continue;
             }
             if (request.Result.Kind == ResultKind.Refused)
-                return 0; // The workspace has a violation, which aborts the command.
+                return 0; // The workspace has recorded the refusal, and the command will be aborted.
             Call.Server.Node.LargeValues.Trees.Set(request.Key, kind);
             valueBytes += request.Result.Value?.Length ?? 0;
             hasDependentWrite |= request.CreateOperation is not null;
@@ -121,13 +121,13 @@ internal sealed class PlannedCommand : StoreCommand
                 return 0;
             request = request.Next;
         }
-        // A selected element keeps its whole page in memory.
+        // Count whole pages, because a selected element keeps its page in memory.
         var selectedBytes = workspace.SelectedBytes - selectedBefore;
         valueBytes += selectedBytes == 0 ? 0 : Math.Max(selectedBytes, workspace.PageBytes - pagesBefore);
         _response = _planned;
         var isLarge = selectedBytes >= MinCompactedBytes;
         var storesElements = isLarge && hasDependentWrite; // Such a command usually responds with a number.
-        // The response of PUBLISH contains the number of receivers, which is known only after the commit.
+        // PUBLISH is never encoded early, because its number of receivers is known only after the commit.
         if (Publishes || !(IsInExec || storesElements || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
             return valueBytes;
         using (await Call.Account.BeginStepAsync(GetCost(runsHandler: true)))
@@ -141,7 +141,7 @@ internal sealed class PlannedCommand : StoreCommand
         for (var request = Call.FirstRequest; request is not null; request = request.Next)
         {
             request.Result = request.Result with { Value = null };
-            // Reading an empty collection overwrites the elements that the function has captured.
+            // Rerun the read on an empty collection, so that its callback drops the elements that it has captured.
             if (request.Operation is CollectionOperation { IsRead: true } read)
                 read.ReadFlat(OperationResult.Applied);
         }

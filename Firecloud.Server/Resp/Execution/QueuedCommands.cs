@@ -47,7 +47,7 @@ internal sealed class QueuedCommands(IClientContext client)
         var (spec, settings) = (call.Spec, call.Server.Settings);
         if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup)
             return $"ERR {spec.Name} is not allowed inside a transaction.";
-        // EXEC creates a request for each key argument, which takes much more memory than the argument.
+        // Limit the key arguments, because EXEC creates a request for each, which takes much more memory than the argument.
         _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
         if (_keyArguments > CommandRules.MaxArguments)
             return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {CommandRules.MaxArguments}. Split it into smaller ones.";

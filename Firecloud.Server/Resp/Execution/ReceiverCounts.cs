@@ -31,7 +31,7 @@ internal sealed class ReceiverCounts
             Channels = [channel],
         };
         var survey = client.Server.Node.SurveyAsync(new SubscriptionSurvey(query, _unresponsive), CancellationToken.None);
-        // A node that is stopping may never complete the survey, and the script holds locks.
+        // Use a timeout, because the script holds locks and a stopping node may never complete the query.
         var pages = await survey.WaitAsync(
             TimeSpan.FromMilliseconds(client.Server.Node.Settings.RequestTimeoutMs + (2 * SubscriptionSurveys.TimeoutMs))
         );

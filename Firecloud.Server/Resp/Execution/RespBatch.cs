@@ -26,7 +26,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private const int MaxShortSequence = 3;
     private const int MinBusyConnections = 24;
 
-    // A group writes two records for each key, so writes switch to direct sending at fewer busy connections than reads do.
+    // A transaction writes two records per key, so under load, pipelined writes switch to individual requests sooner than reads.
     private const int WriteCostFactor = 3;
 
     private readonly List<CommandCall> _calls = [];
@@ -112,7 +112,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             _writeToFence = null;
             return null;
         }
-        // On a new connection, the client can use the cells that are still available.
+        // Disconnect the client, so that it can reconnect and use the cells that are still available.
         if (Server.Node.Configuration.Placement.HasOtherCells)
             client.Close();
         var cell = Server.Node.Cells.Placement.Map is { Cells.Count: > 1 } map ? $" in cell {map.Locate(write.Key).Cell}" : "";
@@ -199,10 +199,10 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         {
             _hasEdits = true;
             needsLock |= operation.Value!.Length > Server.Node.Limits.MaxValueBytes;
-            // The owner edits a small hash as fast as a string, and a lock would almost halve that rate.
+            // Never lock a small hash for contention. Its owner edits it as fast as a string, and a lock nearly halves that rate.
             if (type != ValueKind.Hash || values.Get(key) > 0)
             {
-                // A sequence has only one operation in flight, so counting all of its edits would overestimate the contention.
+                // Sample one edit per batch. Its edits run one at a time, so counting all would overestimate the contention.
                 if (Random.Shared.Next(++_sampleCount) == 0)
                     _sampledKey = key;
                 needsLock |= Server.HotCollections.Contains(key);
@@ -219,7 +219,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         // A command reads each value once, however often it uses the key.
         if (use.NeedsValue && Server.GetExpectedBytes(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
             _expectedBytes += bytes;
-        // Repeated uses of a key send no further store operation, so the store does not throttle the connection for them.
+        // Refund overhead only for the first use of a key, because repeated uses send nothing that the store could throttle.
         if (CollectionsMarshal.GetValueRefOrAddDefault(_useCounts, use.Key, out _)++ == 0)
             client.Account.CreditOperation(use.Key.Length + valueBytes);
     }
@@ -243,9 +243,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         }
     }
 
-    // A group takes three round trips for any number of commands, but several times the processor time for each key. Sending the
-    // operations one after another is therefore faster if there are few, or if enough other connections keep the node busy.
-    // Returns the calls that have not run.
+    // A transaction takes three round trips for any number of commands, but several times the processor time for each key.
+    // Sending the operations one after another is therefore faster if there are few, or if enough other connections keep the node
+    // busy. Returns the calls that have not run.
     private async ValueTask<List<CommandCall>> SendInSequenceAsync(int busyConnections)
     {
         var load = _hasWrites ? WriteCostFactor * busyConnections : busyConnections;
@@ -256,7 +256,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _sequence = _calls.Count > 1 ? [.. _direct] : null;
         await SubmitDirectAsync();
         _sequence = null;
-        // The sequence stops at the first operation that fails or needs a tree.
+        // The sequence stops at the first operation that fails or needs a paged collection. The latter counts as not run.
         return _calls[^(_pendingCount + (_direct[^(_pendingCount + 1)].NeedsTree ? 1 : 0))..];
     }
 

@@ -6,7 +6,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>One operation of a Redis command. It is either sent to the key's owner or evaluated in a group.</summary>
+/// <summary>One operation of a Redis command. It is either sent to the key's owner or evaluated in a transaction.</summary>
 /// <param name="batch">The batch that receives the result if the request is sent.</param>
 /// <param name="spec">The command that issued the request.</param>
 /// <param name="key">The key to operate on.</param>
@@ -41,7 +41,9 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     /// <summary>Gets or sets the next request of the same command.</summary>
     public RespRequest? Next { get; set; }
 
-    /// <summary>True if the owner has not executed the operation, because it needs a tree. It must then run in a group.</summary>
+    /// <summary>
+    /// True if the operation was not executed because it needs a paged collection, which requires a transaction.
+    /// </summary>
     public bool NeedsTree { get; private set; }
 
     // True if the key holds a different type than the command requires. The store reports NotANumber both for a wrong type and

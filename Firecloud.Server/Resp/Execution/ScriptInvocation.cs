@@ -21,7 +21,7 @@ internal sealed class ScriptInvocation : StoreCommand
     private readonly HashSet<Key> _declaredKeys = [];
     private Denials? _denials;
 
-    // The run itself is not kept, because it refers to all values of the workspace.
+    // Only the results of the last run are kept, because the ScriptRun would keep all values of the transaction alive.
     private (byte[] Response, List<PendingMessage> Messages, HashSet<Key>? ReplacedKeys) _lastRun;
 
     /// <param name="call">The command, whose declared keys have been authorized.</param>
@@ -35,11 +35,11 @@ internal sealed class ScriptInvocation : StoreCommand
         IsReadOnly = script.IsReadOnly || call.Spec.Flags.HasFlag(CommandFlags.ReadOnly);
         MayWrite = !IsReadOnly && call.Session.MayWrite;
         (MayUseAnyKey, Publishes) = (true, script.Publishes);
-        // Calls of one script probably use the same undeclared keys.
+        // Queue calls of the same script behind each other, because they probably use the same undeclared keys.
         UndeclaredKeys = script.UsesUndeclaredKeys ? ReservedKeys.Create(script.Hash) : null;
         foreach (var key in KeyArguments)
         {
-            // A command on an invalid key is refused before it reaches the key.
+            // Skip invalid keys, because any command that uses one is refused anyway.
             if (call.Server.Node.Settings.Limits.Validate(key, 0) is null && _declaredKeys.Add(new Key(key)))
                 Declare(new KeyUse(new Key(key), MayWrite, NeedsValue: true), 0);
         }
@@ -88,7 +88,7 @@ internal sealed class ScriptInvocation : StoreCommand
             await run.ExecuteAsync();
             (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages, run.ReplacedKeys), run.WrittenKeys);
             Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
-            // A connection that ends closes its flow and then audits the written keys. It may have missed those of this run.
+            // Abort if the connection has closed, because its final audit may have missed the keys that this run wrote.
             Interlocked.MemoryBarrier();
             return Flow.IsClosed ? throw new OperationCanceledException() : run.ResultBytes;
         }
@@ -180,7 +180,7 @@ internal sealed class ScriptInvocation : StoreCommand
                 _deferred.ForEach(denial => Log(denial.Name, denial.Arguments));
         }
 
-        // Each run of the script repeats its denials. The hash has a random seed, so a client cannot provoke a collision.
+        // Deduplicates denials by hash, because a rerun of the script repeats them. The random seed prevents crafted collisions.
         private void Log(string name, byte[][] arguments)
         {
             var hash = new HashCode();

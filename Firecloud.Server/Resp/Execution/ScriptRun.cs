@@ -15,7 +15,7 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="workspace">The copy of the keys.</param>
 internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace)
 {
-    // The clock also counts garbage collections and the time of other processes, so one long step must not exhaust the limit.
+    // The most that one step counts toward the time limit, because elapsed time includes GC pauses and other processes.
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];

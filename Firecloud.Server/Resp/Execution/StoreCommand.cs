@@ -4,7 +4,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>A command, a script or an EXEC in the form in which a group evaluates it.</summary>
+/// <summary>A command, a script or an EXEC that can be evaluated as part of a transaction.</summary>
 /// <param name="call">The command that the client has sent.</param>
 internal abstract class StoreCommand(CommandCall call) : GroupCommand
 {

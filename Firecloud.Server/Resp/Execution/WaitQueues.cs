@@ -27,10 +27,10 @@ internal sealed class WaitQueues(ServerContext server, string user)
     private const int BytesPerPoll = 8 * 1024;
     private const int TicksPerWatchedPoll = 10;
 
-    // Workers repeat their command after each job or timeout, so a watch outlives its waiters.
+    // How long a watch outlives its last waiter. Job queue clients block on the same key again after each job or timeout.
     private const int WatchLingerMs = 5000;
 
-    // The time for which a woken waiter keeps an element from the others. It may be stuck, for example in writing its output.
+    // How long an element stays reserved for a woken waiter. The limit is needed because that waiter may be stuck writing output.
     private const int ClaimMs = 1000;
 
     private readonly Lock _lock = new();
@@ -144,7 +144,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
         }
     }
 
-    // A node that cannot read a key must not keep its clients from trying another node.
+    // Fails the waiters once reads have failed for a whole request timeout, so that the clients can try another node.
     private void OnReadFailed(KeyQueue queue, in OperationResult refusal)
     {
         if (NowMs - (queue.FailingSinceMs ??= NowMs) < server.Node.Settings.RequestTimeoutMs)
@@ -188,7 +188,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
             lock (_lock)
             {
                 Poll();
-                // A watch takes seconds to detect that it has stalled.
+                // Poll watched keys occasionally too, because a stalled watch takes seconds to be detected.
                 foreach (var queue in tick % TicksPerWatchedPoll == 0 ? _watched.ToArray() : [])
                 {
                     if (queue.Waiters.Count == 0 && NowMs - queue.LastUsedMs >= WatchLingerMs)
@@ -262,7 +262,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
         public LinkedList<Waiter> Waiters { get; } = [];
 
-        // The node is in no list while the key is watched.
+        // This key's entry in the polling list. The entry is unlinked while the key has a watch.
         public LinkedListNode<KeyQueue> PollNode => field ??= new(this);
 
         // The estimated number of elements.
@@ -284,7 +284,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
                 queues.Refresh(this);
         }
 
-        // The periodic read replaces a lost event.
+        // Nothing to do, because periodic polling makes up for a lost event.
         public void Disconnect(string reason) { }
     }
 }

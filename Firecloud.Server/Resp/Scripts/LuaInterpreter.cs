@@ -265,7 +265,7 @@ internal sealed class LuaInterpreter : IDisposable
         // The text mode rejects bytecode, which Lua does not verify.
         if (_main.LoadBuffer(script.Source, "@user_script", "t") != LuaStatus.OK)
             return Encoding.UTF8.GetString(_main.ToBuffer(-1, callMetamethod: false));
-        _main.PushNil(); // The only upvalue of a chunk holds the real globals.
+        _main.PushNil(); // Clear the chunk's only upvalue (_ENV), so that the script cannot reach the real globals.
         _main.SetUpValue(-2, 1);
         _main.PushCopy(-1);
         _main.SetField(CompiledIndex, script.Hash);

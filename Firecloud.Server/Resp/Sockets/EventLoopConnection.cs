@@ -103,7 +103,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
 
     private void Read()
     {
-        // The loop reads before it runs CloseSocket, and would otherwise deliver commands that were sent after an abort.
+        // The loop may call Read between an abort and CloseSocket. Commands that arrive in that gap must not run.
         if (Volatile.Read(ref _isClosing) != 0)
             return;
         var buffer = _input.Writer.GetSpan(_readBytes);

@@ -30,7 +30,7 @@ internal sealed class EventLoopTransport(long readAheadBytes) : IConnectionListe
     {
         private static readonly TimeSpan AcceptRetryDelay = TimeSpan.FromMilliseconds(10);
 
-        // The other cores remain for the transport, the replica and the expensive commands.
+        // Use half of the cores, and leave the rest for the UDP transport, the replica and expensive commands.
         private readonly EventLoop[] _loops =
         [
             .. Enumerable.Range(0, Math.Clamp(Environment.ProcessorCount / 2, 1, 8)).Select(_ => new EventLoop()),
