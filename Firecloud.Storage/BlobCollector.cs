@@ -20,6 +20,9 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db, TimeSp
     // Less garbage than this is never worth a compaction.
     private const long MinGarbageBytes = 16 << 20;
 
+    // BottommostLevelCompaction::kForceOptimized. The rows that a snapshot has kept may already be in the last level.
+    private const byte IncludeLastLevel = 3;
+
     private double _ageCutoff;
     private long _replacedBytes; // The size of the large values that were replaced since the last compaction started.
     private Stopwatch? _sinceCompaction;
@@ -97,13 +100,24 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db, TimeSp
             return;
         if (directory.GetNumericProperty("rocksdb.live-sst-files-size") > Math.Min(replacedBytes, directory.Space.FreeBytes / 4))
             return;
-        OnReplaced(-replacedBytes);
+        // A snapshot keeps replaced values alive, so they need another compaction after its release.
+        if (!directory.Keys.HasSnapshots)
+            OnReplaced(-replacedBytes);
         _sinceCompaction = Stopwatch.StartNew();
         _compaction = Task.Factory.StartNew(
-            () => db.CompactRange((byte[]?)null, null),
+            Compact,
             CancellationToken.None,
             TaskCreationOptions.LongRunning,
             TaskScheduler.Default
         );
+    }
+
+    private void Compact()
+    {
+        var native = Native.Instance;
+        var options = native.rocksdb_compactoptions_create();
+        native.rocksdb_compactoptions_set_bottommost_level_compaction(options, IncludeLastLevel);
+        native.rocksdb_compact_range_opt(db.Handle, options, nint.Zero, nuint.Zero, nint.Zero, nuint.Zero);
+        native.rocksdb_compactoptions_destroy(options);
     }
 }

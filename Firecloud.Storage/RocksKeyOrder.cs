@@ -28,6 +28,8 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
 
     private readonly HashSet<StoreSnapshot> _snapshots = [];
 
+    public bool HasSnapshots => _snapshots.Count > 0;
+
     /// <summary>
     /// Takes a snapshot of the database, including the buffered changes that may not have been written to it yet.
     /// </summary>

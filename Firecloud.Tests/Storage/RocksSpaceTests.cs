@@ -102,6 +102,30 @@ public sealed class RocksSpaceTests : IDisposable
     }
 
     [Fact]
+    public async Task Store_reclaims_the_large_values_that_a_snapshot_has_kept()
+    {
+        var options = _fixture.Options with { WriteBufferBytes = 64 << 20, ReserveBytes = 192 << 20 };
+        var (store, bytes) = (_fixture.Open(options with { IdleFlushDelay = TimeSpan.Zero }), new byte[384 << 10]);
+        new Random(1).NextBytes(bytes);
+        await WriteAsync(store, 50, _ => StoreFixture.Value(1, Convert.ToBase64String(bytes)));
+        using (store.CreateSnapshot())
+        {
+            await WriteAsync(store, 50, _ => StoreFixture.Value(2, null));
+            await PollUntilAsync(() => store.GetSize().SizeBytes > 18 << 20);
+        }
+        await PollUntilAsync(() => store.GetSize().SizeBytes < 4 << 20);
+
+        async Task PollUntilAsync(Func<bool> condition)
+        {
+            for (var stopwatch = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
+            {
+                Assert.True(stopwatch.Elapsed.TotalSeconds < 30, $"The store uses {store.GetSize().SizeBytes} bytes.");
+                store.Poll();
+            }
+        }
+    }
+
+    [Fact]
     public async Task Store_can_be_closed_while_it_reclaims_the_disk_space_of_large_values()
     {
         var (store, value) = (_fixture.Open(), new string('v', 1 << 20));
