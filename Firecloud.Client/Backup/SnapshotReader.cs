@@ -68,13 +68,13 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         List<(Key Key, Record Record)> page = [];
         foreach (var round in snapshot.Read((key, record) => page.Add((key, record))))
         {
-            await SavePageAsync().ConfigureAwait(false);
             if (sinceRenewal.ElapsedMilliseconds > RenewalIntervalMs)
             {
                 await SendAsync(snapshot.CreateRound(SnapshotStep.Resume, MaxTimeoutMs), stop).ConfigureAwait(false);
                 sinceRenewal.Restart();
             }
-            await SendAsync(round, stop).ConfigureAwait(false);
+            // The replicas read the next page while this one is saved.
+            await Task.WhenAll(SendAsync(round, stop), SavePageAsync()).ConfigureAwait(false);
         }
         await SavePageAsync().ConfigureAwait(false);
         return snapshot.Failure;

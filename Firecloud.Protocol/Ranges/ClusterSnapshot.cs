@@ -23,6 +23,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
 
     // Each commit slot is read only once, because two quorums can disagree about a commit that was in flight.
     private readonly Dictionary<UInt128, CommitRecord?> _slots = [];
+    private readonly Dictionary<(UInt128 Slot, Key Key), TransactionWrite> _writes = [];
     private Member[] _paused = [];
     private CellSnapshot[] _cells = [];
     private CellSnapshot[][] _cellsByShard = [];
@@ -81,9 +82,8 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
                 var decider = FindCommit(holder)?.Leader?.Id ?? holder;
                 foreach (var round in ReadSlot(decider.Slot))
                     yield return round;
-                var writes = FindCommit(decider) is { Leader: null } ? FindCommit(holder)!.Writes : [];
-                var finish = TransactionStep.CreateFinish(holder, writes.FirstOrDefault(write => write.Key == key));
-                record = record.Unlock(record.Version, finish);
+                var write = FindCommit(decider) is { Leader: null } ? _writes.GetValueOrDefault((holder.Slot, key)) : null;
+                record = record.Unlock(record.Version, TransactionStep.CreateFinish(holder, write));
             }
             if (record.Value is not null)
                 add(key, record);
@@ -101,6 +101,8 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         IEnumerable<SnapshotRound> Visit(Key _, Record record)
         {
             _slots[name] = CommitRecord.Decode(record.Value);
+            foreach (var write in _slots[name]?.Writes ?? [])
+                _writes.TryAdd((name, write.Key), write);
             return [];
         }
     }
