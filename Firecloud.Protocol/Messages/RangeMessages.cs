@@ -67,7 +67,11 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 /// True if the replicas of a quorum of each cell had the same values and no locks. The counts then include every write that
 /// completed before the read.
 /// </param>
-internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Keys, long Expiring, bool IsCurrent);
+internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Keys, long Expiring, bool IsCurrent)
+{
+    /// <summary>Gets a value indicating whether the source and the target of a move may both have counted a key.</summary>
+    public bool HasDuplicates { get; init; }
+}
 
 /// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>
 /// <param name="Key">The key.</param>
@@ -178,6 +182,9 @@ internal sealed record RangePage(
 {
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
     public KeyTotals Totals { get; init; }
+
+    /// <summary>Gets a value indicating whether the totals include shards that have moved to another cell.</summary>
+    public bool IsErasing { get; init; }
 
     /// <summary>
     /// Gets the number of the store's records, including tombstones and reserved keys. Set only in a page of whole records.

@@ -60,5 +60,8 @@ internal static class CellMerge
                 left.Keys + right.Keys,
                 left.Expiring + right.Expiring,
                 left.IsCurrent && right.IsCurrent
-            );
+            )
+            {
+                HasDuplicates = left.HasDuplicates || right.HasDuplicates,
+            };
 }

@@ -268,6 +268,8 @@ internal sealed class Replica
             _afterSync.Add(receiver, request.From, page);
             return;
         }
+        if (_eraser is { HasWork: true })
+            page = page with { IsErasing = true };
         var mustWait =
             (_store.IsDirty || _isSyncing)
             && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));

@@ -83,7 +83,12 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         var isCurrent = totals[0].Locked == 0 && Array.TrueForAll(totals, other => other == totals[0]);
         // Use the highest count, because a lagging replica has usually missed more new keys than deletes.
         var largest = totals.MaxBy(other => other.Keys);
-        return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent);
+        return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent)
+        {
+            HasDuplicates =
+                configuration.Placement.Map.IsMoving(configuration.Placement.Cell)
+                || Counted.Any(member => _pages[member]!.IsErasing),
+        };
     }
 
     private (List<T> Keys, Key? Last) Merge<T>(Func<KeyMerge, Key, T?> getResult)

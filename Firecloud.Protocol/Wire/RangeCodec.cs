@@ -23,11 +23,16 @@ internal static class RangeCodec
     private const byte HasRecords = 2;
     private const byte IsSame = 4;
     private const byte HasLastSkipped = 8;
+    private const byte IsErasing = 16;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
     private const byte IsRefused = 2;
     private const byte HasStatistics = 4;
+
+    // The flags of statistics.
+    private const byte IsCurrent = 1;
+    private const byte HasDuplicates = 2;
 
     // The flags of an entry.
     private const byte HasValue = 1;
@@ -92,7 +97,7 @@ internal static class RangeCodec
             writer.WriteVarint(statistics.HighestEpoch);
             writer.WriteSigned(statistics.Keys);
             writer.WriteSigned(statistics.Expiring);
-            writer.WriteByte(statistics.IsCurrent ? (byte)1 : (byte)0);
+            writer.WriteByte((byte)((statistics.IsCurrent ? IsCurrent : 0) | (statistics.HasDuplicates ? HasDuplicates : 0)));
         }
         if (response.Remaining is not null)
             Write(writer, response.Remaining);
@@ -119,16 +124,7 @@ internal static class RangeCodec
             var refusal = OperationResult.Refused(reason, reader.ReadString());
             return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
         }
-        var statistics =
-            (flags & HasStatistics) != 0
-                ? new RangeStatistics(
-                    reader.ReadEpoch(),
-                    reader.ReadEpoch(),
-                    reader.ReadSigned(),
-                    reader.ReadSigned(),
-                    reader.ReadFlags(1) != 0
-                )
-                : null;
+        var statistics = (flags & HasStatistics) != 0 ? ReadStatistics(ref reader) : null;
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
         var entries = new RangeEntry[reader.ReadCount(MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
@@ -137,6 +133,13 @@ internal static class RangeCodec
             entries[i] = new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
         }
         return new RangeResponse(entries, remaining) { Statistics = statistics };
+    }
+
+    private static RangeStatistics ReadStatistics(ref ByteReader reader)
+    {
+        var (lowest, highest) = (reader.ReadEpoch(), reader.ReadEpoch());
+        var (keys, expiring, flags) = (reader.ReadSigned(), reader.ReadSigned(), reader.ReadFlags(IsCurrent | HasDuplicates));
+        return new(lowest, highest, keys, expiring, (flags & IsCurrent) != 0) { HasDuplicates = (flags & HasDuplicates) != 0 };
     }
 
     public static void Write(ByteWriter writer, CellRangeRequest request)
@@ -226,7 +229,8 @@ internal static class RangeCodec
             (page.HasMore ? HasMore : 0)
             | (page.Hash is null ? 0 : HasRecords)
             | (page.IsSame ? IsSame : 0)
-            | (page.LastSkipped is null ? 0 : HasLastSkipped);
+            | (page.LastSkipped is null ? 0 : HasLastSkipped)
+            | (page.IsErasing ? IsErasing : 0);
         writer.WriteByte((byte)flags);
         if (page.Hash is { } hash)
         {
@@ -246,7 +250,7 @@ internal static class RangeCodec
     {
         var (from, epoch, nonce) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
         var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
-        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped);
+        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing);
         var entries =
             (flags & HasRecords) != 0
                 ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => PageEntry.FromRecord(r.Key, r.Stored))
@@ -254,6 +258,7 @@ internal static class RangeCodec
         return new RangePage(from, epoch, nonce, crashVector, entries, (flags & HasMore) != 0)
         {
             IsSame = (flags & IsSame) != 0,
+            IsErasing = (flags & IsErasing) != 0,
             Hash = (flags & HasRecords) != 0 ? ReadHash(ref reader) : null,
             StoredRecords = (flags & HasRecords) != 0 ? reader.ReadSigned() : 0,
             SkippedRecords = reader.ReadInt32(),

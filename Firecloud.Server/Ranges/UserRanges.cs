@@ -127,15 +127,15 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// True to repeat the read for a short time until the replicas agree. Under continuous writes, they may never agree.
     /// </param>
     /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
-    public async Task<(long Keys, long Expiring)> CountAllAsync(int timeoutMs, bool waitsForReplicas)
+    public async Task<RangeStatistics> CountAllAsync(int timeoutMs, bool waitsForReplicas)
     {
         for (var delayMs = 1; ; delayMs *= 2)
         {
             var request = RangeRequest.ForStatistics(timeoutMs);
             var page = await node.ReadRangeAsync(request, AccessPolicy.Member, cancellationToken, Flow);
             var statistics = ThrowIfRefused(page).Statistics!;
-            if (statistics.IsCurrent || !waitsForReplicas || delayMs > MaxCountDelayMs)
-                return (statistics.Keys, statistics.Expiring);
+            if (statistics.IsCurrent || statistics.HasDuplicates || !waitsForReplicas || delayMs > MaxCountDelayMs)
+                return statistics;
             await Task.Delay(TimeSpan.FromMilliseconds(delayMs), node.Time, cancellationToken);
         }
     }

@@ -37,6 +37,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         Assert.Equal(Keys, await ScanAsync(shared.Cluster, node));
         Assert.Equal(Keys, await ScanAsync(shared.Cluster, node, "MATCH", "k*"));
         Assert.Contains(Assert.Single(FindKeys(await redis.ExecuteAsync("RANDOMKEY"))), Keys);
+        Assert.Equal($":{Keys.Length}", await redis.ExecuteAsync("DBSIZE"));
         Assert.True(shared.Cluster.GetMap().IsMoving(1));
     }
 

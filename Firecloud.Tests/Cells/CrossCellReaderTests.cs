@@ -214,7 +214,10 @@ public sealed class CrossCellReaderTests
 
         Assert.Equal([.. Keys[10..20], .. Keys[190..]], GetKeys(response));
         Assert.Null(response.Remaining);
-        Assert.Equal(new RangeStatistics(2, 3, _stores.Sum(store => store.Count), 0, IsCurrent: true), response.Statistics);
+        Assert.Equal(
+            new RangeStatistics(2, 3, _stores.Sum(store => store.Count), 0, IsCurrent: true) { HasDuplicates = true },
+            response.Statistics
+        );
     }
 
     [Fact]

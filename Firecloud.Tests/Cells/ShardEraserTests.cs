@@ -1,6 +1,9 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
+using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using static Firecloud.Tests.Cells.SampleMaps;
@@ -115,6 +118,39 @@ public sealed class ShardEraserTests : IDisposable
         Assert.True(replica.CanVote && replica.HasBackgroundWork);
         Assert.InRange(store.Count, 700, 999);
         Assert.Equal(store.Count, replica.RecordsToErase);
+    }
+
+    [Fact]
+    public void Key_count_has_duplicates_until_a_departed_shard_is_erased()
+    {
+        var (store, configuration) = (_fixture.Open("memory"), Released.ToRecord(0, epoch: 8).Configuration);
+        store.Identity = new StoreIdentity(1) { ClusterId = 1 };
+        Fill(store, GetKeys(MovedShard).Take(5));
+        var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000));
+        var replica = new Replica(configuration, 2, store, limits, new Random(1));
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
+
+        Assert.True(Count() is { Keys: 5, HasDuplicates: true });
+        while (store.Count > 0)
+            replica.Flush();
+        Assert.True(Count() is { Keys: 0, HasDuplicates: false });
+
+        RangeStatistics? Count()
+        {
+            var request = new RangePageRequest(0, 1, KeyInterval.All, IsReverse: false, 1, RangePageContent.Keys);
+            var round = new RangeRound(request, configuration, Rules.Protocol);
+            replica.OnRangePageRequest(request);
+            var sent = replica.Flush(mayRunBulkStep: false).Immediate.Select(output => output.Message);
+            Assert.True(round.Add(Transmit(sent.OfType<RangePage>().Single())));
+            return Transmit(new RangeResponse([], null) { Statistics = round.GetStatistics() }).Statistics;
+        }
+
+        static T Transmit<T>(T message)
+            where T : class
+        {
+            var codec = new Codec(4, Shards);
+            return (T)codec.Decode(codec.Encode(message));
+        }
     }
 
     // Every tenth record is a tombstone.

@@ -121,7 +121,10 @@ internal static class RespInfo
         {
             var ranges = call.CreateRanges(call.Server.Stopping);
             if (hasCells || isNamed)
-                (keys, expiring) = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
+            {
+                var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
+                (keys, expiring) = (totals.Keys, totals.Expiring);
+            }
         }
         catch (RangeRefusedException)
         {

@@ -93,14 +93,13 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
-        // Scan the keys during a shard move, because the counters of the source and target cells both include the copied keys.
-        var isMoving =
-            call.Server.Node.Cells.Placement is { HasOtherCells: true } placement
-            && placement.Map.Shards.Any(shard => shard.Source is not null);
-        var count =
-            ranges.User.Prefixes.Count > 0 || isMoving
-                ? (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count
-                : (await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true)).Keys;
+        var totals =
+            ranges.User.Prefixes.Count > 0
+                ? null
+                : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
+        var count = totals is { HasDuplicates: false }
+            ? totals.Keys
+            : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
         return writer => writer.Integer(count);
     }
 
