@@ -71,7 +71,9 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        await client.PutAsync("a", new byte[10_000]);
+        // Each value fills a page. The backup reads ahead, so it needs several pages to be unfinished at the restart.
+        for (var i = 0; i < 5; i++)
+            await client.PutAsync($"a{i}", new byte[10_000]);
         var restart = new Interruption(async () =>
         {
             await client.PutAsync("b", "later");
@@ -80,7 +82,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
             await cluster.UntilAsync(0, status => status.State == "voting");
         });
         var summary = await FirecloudBackup.BackupAsync(client, _directory, restart);
-        Assert.Equal((2, Assert.Single(Directory.GetFiles(_directory))), (summary.Records, summary.File));
+        Assert.Equal((6, Assert.Single(Directory.GetFiles(_directory))), (summary.Records, summary.File));
     }
 
     [Fact]
