@@ -47,7 +47,9 @@ public sealed class FirecloudClient : IFirecloudClient
     /// </summary>
     public static Config ActorSystemConfig => AkkaOverUdp.Config;
 
-    /// <summary>Gets the operations behind the public methods, which copy the caller's arrays first.</summary>
+    /// <summary>
+    /// Gets the internal implementation of the operations. Unlike the public methods, it does not copy the caller's arrays.
+    /// </summary>
     internal StoreOperations Operations { get; }
 
     /// <inheritdoc cref="StoreOperations.IsOpen"/>
@@ -287,7 +289,7 @@ public sealed class FirecloudClient : IFirecloudClient
         EntryVersion expected,
         CancellationToken cancellationToken = default
     ) =>
-        // Deleting a key only if it is absent never changes anything, so a read decides the comparison.
+        // EntryVersion.None requires the key to be absent, so there is nothing to delete. A read is enough to check that.
         expected.IsNone
             ? CallAsync(
                 key,

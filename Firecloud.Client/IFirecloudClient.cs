@@ -75,7 +75,10 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     );
 
     /// <summary>Sets the value of a key like <see cref="PutAsync"/>, and returns the previous value.</summary>
-    /// <remarks>A list or a large collection is read first, with the limits of <see cref="HashGetAllAsync"/>.</remarks>
+    /// <remarks>
+    /// If the previous value is a list or a large collection, its elements are read before the write. The limits of
+    /// <see cref="HashGetAllAsync"/> apply to that read.
+    /// </remarks>
     /// <returns>The previous value and the version of the new value.</returns>
     /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
     Task<ReplaceResult> GetAndPutAsync(
@@ -91,7 +94,10 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     Task<bool> DeleteAsync(StoreKey key, CancellationToken cancellationToken = default);
 
     /// <summary>Deletes a key and returns its previous value.</summary>
-    /// <remarks>A list or a large collection is read first, with the limits of <see cref="HashGetAllAsync"/>.</remarks>
+    /// <remarks>
+    /// If the value is a list or a large collection, its elements are read before the delete. The limits of
+    /// <see cref="HashGetAllAsync"/> apply to that read.
+    /// </remarks>
     /// <returns>The previous value, which is null if the key did not exist.</returns>
     /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
     Task<ReplaceResult> GetAndDeleteAsync(StoreKey key, CancellationToken cancellationToken = default);
@@ -240,7 +246,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <inheritdoc cref="ExecuteAsync" path="/exception"/>
     Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default);
 
-    /// <summary>Reads up to 8,192 keys at one instant, so that the results never show a part of a transaction.</summary>
+    /// <summary>Atomically reads up to 8,192 keys. The results never show a partially applied transaction.</summary>
     /// <inheritdoc cref="GetManyAsync" path="/param|/returns"/>
     /// <inheritdoc cref="GetAsync" path="/exception"/>
     Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
@@ -382,8 +388,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="limit">The maximum number of keys to return.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>
-    /// The page. Only a null cursor marks the end, because a page also ends at about 256 KiB. A page is empty only at the end of
-    /// the range, or if the timeout expired while deleted keys were being skipped.
+    /// The page, which may have fewer keys than the limit because its size is capped at about 256 KiB. Only a null cursor marks
+    /// the end of the range. An earlier page is empty only if the timeout expired while deleted keys were being skipped.
     /// </returns>
     /// <inheritdoc cref="KeysAsync" path="/remarks|/exception"/>
     Task<EntryPage> GetPageAsync(KeyRange range, int limit, CancellationToken cancellationToken = default);

@@ -8,15 +8,16 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client.Calls;
 
 /// <summary>
-/// Executes writes to collections that are stored as trees of pages, which the key's owner cannot change in one operation.
-/// Concurrent calls on one key form a <see cref="CommandGroup"/>, so they share a commit. The class is thread-safe.
+/// Executes writes to large collections, which are stored as B-trees. Such a write needs a transaction, because each B-tree page
+/// is a separate key. Concurrent calls on one collection form a <see cref="CommandGroup"/> and share a commit. The class is
+/// thread-safe.
 /// </summary>
-/// <param name="runner">The runner that sends the phases.</param>
+/// <param name="runner">The runner that sends the requests of each transaction phase.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
 /// <param name="timeout">The default timeout of a call.</param>
 internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection connection, TimeSpan timeout)
 {
-    // The timeout of a group commit has a minimum, because its calls may have longer timeouts than the client's default.
+    // A lower bound for the group commit timeout, because individual calls may have longer timeouts than the client's default.
     private const int MinGroupTimeoutMs = 2000;
 
     private readonly GroupQueue _queue = new(runner.Context, Math.Max(MinGroupTimeoutMs, (int)timeout.TotalMilliseconds));
@@ -24,10 +25,13 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
 
     public long NowMs => runner.Context.NowMs;
 
-    /// <summary>Returns true if the latest call on a key has needed a tree. The result is only a hint.</summary>
+    /// <summary>Returns true if the key held a B-tree when it was last written. The result is only a hint.</summary>
     public bool IsLikelyTree(Key key) => _treeKeys.Contains(key);
 
-    /// <summary>Returns true if an ordinary write was not applied because the hash must be stored as a tree.</summary>
+    /// <summary>
+    /// Returns true if a single-key write was not applied and must be repeated as a B-tree write, because the hash is too large
+    /// for one value.
+    /// </summary>
     public bool IsNeededAfter(ClientCall call, in OperationResult result) =>
         result.Outcome == Outcome.NeedsTree
         || (result.Reason == RefusalCode.BadRequest && call.Operation.Value!.Length > connection.Store.Limits?.MaxValueBytes);
@@ -90,7 +94,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
             if (result.Kind == ResultKind.Refused)
                 call.MarkNotApplied();
             if (result.Reason == RefusalCode.TimedOut)
-                continue; // Only the call's own timeout ends it.
+                continue; // The group commit timed out. Retry until the call's own timeout expires.
             await pipeline.ThrottledFinish.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return result.Kind == ResultKind.Done ? write.Evaluated : result;
         }
@@ -118,7 +122,8 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
             _queue.Remove(group).ForEach(Start);
     }
 
-    // Replaces each evaluation with the gets of the pages that it needs.
+    // Returns the group's transaction phases. In place of each Phase.Evaluation marker, evaluates the current write and yields
+    // the reads for any B-tree pages that the write needs.
     private IEnumerable<Phase> GetRequests(CommandGroup group) =>
         group
             .Run(phases => StartFinish(group, phases))
@@ -150,7 +155,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
                 yield return fetch;
             Evaluated = result;
             treeKeys.Set(call.Key, workspace.GetKind(call.Key));
-            // A completed call may have reported a refusal, so it must not commit.
+            // Abort if the call has already timed out or been cancelled, because its caller may assume that nothing was written.
             if (!call.TryMarkSent() && call.IsCompleted)
                 Abort = FailureResults.Cancelled;
         }

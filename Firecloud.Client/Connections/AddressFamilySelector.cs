@@ -8,7 +8,7 @@ using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Client.Connections;
 
-/// <summary>Creates a client's actor system in the address family in which a seed responds.</summary>
+/// <summary>Creates a client's actor system on IPv4 or IPv6, depending on which of them reaches a seed node.</summary>
 /// <param name="seeds">The addresses that the application specified.</param>
 /// <param name="createSystem">A function that creates an actor system on a local address.</param>
 internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IPAddress, ActorSystem> createSystem)

@@ -35,7 +35,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly RequestReporter _reporter;
     private Gateway? _gateway;
     private CellLinks? _links;
-    private CellLink? _contactCell; // The cell to which the client sends its statistics and node-independent requests.
+    private CellLink? _contactCell; // The cell that receives client statistics and requests that any node can serve.
     private HedgedGets? _hedges;
     private SizeLimits? _sizeLimits;
     private ClientRights _rights = ClientRights.Unrestricted;
@@ -174,7 +174,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             _links?.TryHandle(sender.Host ?? "", sender.Port ?? 0, message);
     }
 
-    // Checks the cluster ID that a seed node or a member of its cell reports, and creates a gateway if the cluster is new.
+    // Verifies the cluster ID in a reply from the seed nodes' cell. Creates the gateway on the first valid reply, and replaces it
+    // if the cluster was recreated with an incompatible configuration.
     private void VerifyCluster(Address sender, ConfigurationReply reply)
     {
         var (node, home, previousId) = (ToMember(sender), _links?.Home, _seeds.ClusterId);
@@ -213,7 +214,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private bool MayUse(Member node) => _seeds.MayUse(_remoteActors.Get(node.Host, node.Port).Path.Address);
 
-    // A hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
+    // Publishes the membership with the healthiest members first. A hash of the client ID breaks ties, so that different clients
+    // send their watches and scans to different members.
     private void Publish(CellLinks links)
     {
         _isMembershipStale = false;
@@ -234,7 +236,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(
             Membership.From(contacts.DefaultIfEmpty(byHealth[0]).Select(m => cell.Members[m]), _sizeLimits) with
             {
-                ClusterId = cell == home ? _seeds.ClusterId : 0, // Every cell has its own cluster ID.
+                ClusterId = cell == home ? _seeds.ClusterId : 0, // The seed nodes' cluster ID is not valid in other cells.
                 Rights = _rights,
                 IsAnyNodeReachable = !cell.Reachable.IsEmpty,
                 Cells = links.CreateView(cell == home ? null : cell.Cell),
@@ -274,7 +276,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void SendReports() => _reporter.Flush(_contactCell is { } cell ? cell.Reachable - cell.View.Suspected : []);
 
-    // The cluster ID makes a node of another cluster drop the frame, if that node has just taken over the member's address.
+    // Tags the frame with the cluster ID, so that it is dropped if a node of another cluster has taken over the address.
     private void Send(Member node, object message)
     {
         var clusterId = message is not ConfigurationRequest && _links!.IsHome(node) ? _seeds.ClusterId : 0;

@@ -8,8 +8,8 @@ namespace Firecloud.Client.Connections;
 /// <param name="factory">The application's logger factory, or null to write only errors, to standard error.</param>
 internal sealed partial class ClientLog(ILoggerFactory? factory)
 {
-    // With several cells, a success does not show that the cell without a quorum has recovered. The outage therefore ends only
-    // after this time without a refusal, so that the two messages do not alternate with every operation.
+    // In a cluster with several cells (replica groups), one cell can lack a quorum while operations on the others succeed. Log
+    // the quorum as restored only after this time without a NoQuorum refusal, so that the log does not flap.
     private const int CellOutageEndsAfterMs = 10_000;
 
     private readonly ILogger? _logger = factory is null ? null : new GuardedLogger(factory.CreateLogger(ClientTelemetry.Name));
@@ -21,7 +21,7 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     private bool _isHomeRemovalLogged;
     private long _lastNoQuorumMs;
 
-    /// <summary>Gets a function that returns true if the cluster has a map, and may therefore have several cells.</summary>
+    /// <summary>Gets a function that returns true if the cluster may have several cells (replica groups).</summary>
     public Func<bool>? HasCells { get; init; }
 
     /// <summary>Gets the clock that measures outages. Tests replace the clock.</summary>
@@ -36,7 +36,7 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
             LogError(_logger, cause, message);
     }
 
-    /// <summary>Logs the first refusal of an outage and the first success after it. This method is thread-safe.</summary>
+    /// <summary>Logs the loss or the return of the quorum if a result indicates it. This method is thread-safe.</summary>
     public void OnResult(in OperationResult result)
     {
         if (_logger is null)

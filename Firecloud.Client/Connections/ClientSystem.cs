@@ -59,7 +59,10 @@ internal static class ClientSystem
         }
     }
 
-    /// <summary>Returns what to check if no node responds. A node does not tell a client that its secret is wrong.</summary>
+    /// <summary>
+    /// Returns troubleshooting advice for when no node responds. The advice covers the secret, because nodes silently ignore a
+    /// client with a wrong secret.
+    /// </summary>
     /// <param name="config">The configuration of the client's actor system.</param>
     /// <param name="nodeSystemName">The name that the client expects the nodes' actor system to have.</param>
     public static string GetConnectRemedy(Config config, string nodeSystemName) =>
@@ -80,7 +83,7 @@ internal static class ClientSystem
     /// </exception>
     public static ActorSystem Create(IPAddress local, Config config, ClientLog? log)
     {
-        // The transport makes the same check, but its message names the settings of a node.
+        // The transport makes the same check, but its error message refers to node settings instead of client options.
         if (!IPAddress.IsLoopback(local) && !Secrets.AllowsInsecure(config) && Secrets.GetEntries(config).Count == 0)
         {
             throw new FirecloudRefusedException(

@@ -85,7 +85,8 @@ public static class ClientTelemetry
         Duration.Record(duration.TotalSeconds, tags);
     }
 
-    // The protocol expresses several client operations as updates, which would otherwise share one name.
+    // Returns the operation name for telemetry. Updates are named after their effect, because the protocol uses the same
+    // operation kind for compare-and-set, delete and hash changes.
     private static string GetName(Operation operation) =>
         operation.Update switch
         {

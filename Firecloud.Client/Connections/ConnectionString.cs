@@ -37,7 +37,8 @@ internal static class ConnectionString
         return (nodes, options);
     }
 
-    // Errors quote node addresses, so "user:password@host:port" and a mistyped secret setting must not be treated as addresses.
+    // Detects items such as "user:password@host:port" or a mistyped secret setting. They must not be parsed as node addresses,
+    // because error messages quote addresses and would leak the secret.
     public static bool MayContainSecret(string item) =>
         item.AsSpan().ContainsAny('=', '@')
         || (

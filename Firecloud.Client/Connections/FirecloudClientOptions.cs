@@ -94,7 +94,9 @@ public sealed record FirecloudClientOptions
         $"OperationTimeout = {OperationTimeout}, ConnectTimeout = {ConnectTimeout}, NodeSystemName = {NodeSystemName}, "
         + $"Secret = {(Secret is null ? "none" : "set")}, AllowInsecure = {AllowInsecure}";
 
-    /// <summary>Gets the secrets that follow <see cref="Secret"/> in a node's configuration during a rotation.</summary>
+    /// <summary>
+    /// Gets the additional secrets that a node's configuration lists after <see cref="Secret"/> during a secret rotation.
+    /// </summary>
     internal string[] OlderSecrets { get; init; } = [];
 
     /// <summary>Gets the minimum allowed timeout.</summary>

@@ -31,7 +31,10 @@ internal interface IClusterConnection : IAsyncDisposable
     /// <inheritdoc cref="Membership.Rights"/>
     ClientRights Rights => Membership.Rights;
 
-    /// <summary>Asks a node for its map. An embedded client does nothing, because its node receives every new map.</summary>
+    /// <summary>
+    /// Requests the current cluster map from a node. Does nothing for an embedded client, whose local node receives every map
+    /// update.
+    /// </summary>
     void RefreshMap(Member node) { }
 
     /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>

@@ -12,13 +12,13 @@ namespace Firecloud.Client.Connections;
 internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limits)
 {
     /// <summary>
-    /// Gets the addresses of the members that do not respond to the client while the first of <see cref="Nodes"/> does. That node
-    /// can forward requests to these members.
+    /// Gets the addresses of the members that the client cannot reach directly. The first entry of <see cref="Nodes"/> can
+    /// forward requests to them. The list is empty if no member is reachable.
     /// </summary>
     public IReadOnlyList<string> Unreachable { get; init; } = [];
 
     /// <summary>
-    /// Gets the addresses of the members that have failed or not yet passed the cluster check of <see cref="SeedNodes"/>. No
+    /// Gets the addresses of the members that <see cref="SeedNodes"/> has not confirmed as belonging to the client's cluster. No
     /// request may be sent to these addresses.
     /// </summary>
     public IReadOnlyList<string> Unverified { get; init; } = [];
@@ -38,11 +38,12 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// <summary>Gets the ID of the cluster that the client uses, or 0 if requests need no cluster ID.</summary>
     public ulong ClusterId { get; init; }
 
-    /// <summary>Gets the rights that a node has most recently reported to a remote client.</summary>
+    /// <summary>Gets the client's access rights, as most recently reported by a node.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
     /// <summary>
-    /// Gets the view of the cells, or null until a node has responded. <see cref="Nodes"/> belong to the cell of its placement.
+    /// Gets the client's view of the cluster's cells (replica groups), or null until a node has responded. The view also
+    /// identifies the cell to which <see cref="Nodes"/> belong.
     /// </summary>
     public CellView? Cells { get; init; }
 

@@ -29,8 +29,8 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
             : null;
 
     /// <summary>
-    /// Records a completed operation. Refusals start only after an operation has waited without success, so that an outage during
-    /// which the client was idle, such as a restart of the cluster, causes no failure while the client reconnects.
+    /// Records an operation's result. The client starts to fail fast only after an operation has timed out or ended with an
+    /// unknown outcome during the outage. A client that was idle during a cluster restart therefore gets time to reconnect.
     /// </summary>
     public void OnResult(in OperationResult result)
     {
@@ -45,7 +45,7 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
     public string DescribeTimeout(double timeoutMs) =>
         $"None of the nodes {string.Join(", ", seeds)} responded within {timeoutMs:0} ms. {remedy}";
 
-    /// <summary>Starts or ends an outage.</summary>
+    /// <summary>Records whether any node is reachable, and starts or stops the timer when that changes.</summary>
     public void Update(bool isAnyNodeReachable)
     {
         if (isAnyNodeReachable == (_refuseFromMs == NoOutage))

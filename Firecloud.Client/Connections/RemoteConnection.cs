@@ -59,7 +59,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
 
     public IReadOnlyList<Member> Seeds { get; }
 
-    // A connection that has failed permanently refuses operations itself, with the cause of the failure.
+    // Null after a permanent failure, so that operations are refused with the actual cause instead of a generic outage error.
     public OutageTimer? Outage => SystemTask is { IsFaulted: true } ? null : _outage;
 
     public Membership Membership => _membership;
@@ -190,7 +190,8 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private async Task ConnectAsync()
     {
         await ((Task)SystemTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        // The timeouts restart, because a new process can take longer to create an actor system than a request may wait.
+        // Restart the timeouts of queued requests, because creating the actor system on a cold start can take longer than the
+        // request timeout.
         if (SystemTask.IsCompletedSuccessfully)
             await RefuseOverdueUntilAsync(_responded.Task.WaitAsync(_closing.Token), _time.MonotonicMs()).ConfigureAwait(false);
         // The lock keeps the queued requests in order and ahead of any new request.

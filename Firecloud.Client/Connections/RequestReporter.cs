@@ -15,7 +15,9 @@ namespace Firecloud.Client.Connections;
 /// <param name="send">A callback that sends a report to the member with the given index.</param>
 internal sealed class RequestReporter(Action<int, RequestReport> send)
 {
-    /// <summary>The maximum number of requests that are kept while no node is reachable. Each request uses 8 bytes.</summary>
+    /// <summary>
+    /// The maximum number of completed requests to buffer for reporting while no node is reachable. Each uses 8 bytes.
+    /// </summary>
     public const int MaxUnreported = 65536;
 
     // List i + 1 holds the requests whose last attempt went to member i. List 0 holds those that completed between two attempts.

@@ -12,7 +12,7 @@ using Firecloud.Transport.Management;
 
 namespace Firecloud.Client.Connections;
 
-/// <summary>The result of a discovery, which <see cref="SeedNodes"/> sends to the client's actor.</summary>
+/// <summary>The result of probing a seed address, which <see cref="SeedNodes"/> sends to the client's actor.</summary>
 /// <param name="Seed">The index of the seed.</param>
 /// <param name="Node">The configured address of the node that responded, or null if no node responded.</param>
 internal sealed record SeedDiscovered(int Seed, Member? Node);
@@ -23,7 +23,7 @@ internal sealed record SeedDiscovered(int Seed, Member? Node);
 /// </summary>
 /// <param name="system">The actor system of the client.</param>
 /// <param name="seeds">The addresses that the application specified.</param>
-/// <param name="log">The log that receives the refused nodes.</param>
+/// <param name="log">The log for errors about nodes that belong to another cluster.</param>
 internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds, ClientLog log)
 {
     private readonly PeerDirectory _peers = PeerDirectory.For(system);
@@ -74,7 +74,8 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     public bool Verify(Address node, ulong clusterId, bool isOnlyNode = false)
     {
         var key = (node.Host, node.Port);
-        // A seed that has always belonged to another cluster must not take over the client during an outage.
+        // Adopt a seed's cluster ID only on first contact, or if the seed used to belong to this client's cluster, which has then
+        // been recreated. Otherwise, a misconfigured seed could switch the client to another cluster during an outage.
         var mayChooseCluster = Contains(node) && (ClusterId == 0 || (isOnlyNode && _everVerified.Contains(key)));
         if (mayChooseCluster && clusterId != 0 && clusterId != ClusterId)
         {
@@ -101,7 +102,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         return MayUse(node);
     }
 
-    /// <summary>Requires a new verification of a node, because another process may respond at its address next.</summary>
+    /// <summary>Marks an unreachable node as unverified, because a node of another cluster may take over its address.</summary>
     public void OnUnreachable(Address node) => _verified.Remove((node.Host, node.Port));
 
     /// <summary>Returns false if a member's address may lead to a node of another cluster.</summary>

@@ -44,8 +44,8 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
         : HashValue.CountFields(StoredBytes.Span);
 
     /// <summary>
-    /// Gets a value indicating whether the entry has only the type and the count of its elements, because the value is a list or
-    /// a large collection. Read the elements with <see cref="IFirecloudClient.ElementsAsync"/>.
+    /// Gets a value indicating whether the entry contains only the collection's type and element count. This is the case for
+    /// lists and large collections. Read their elements with <see cref="IFirecloudClient.ElementsAsync"/>.
     /// </summary>
     public bool IsSummary => ValueKinds.IsTree(ValueKind);
 
@@ -57,7 +57,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 
     internal ValueKind ValueKind { get; init; }
 
-    /// <summary>Gets the value in the encoding of the store, which must not reach an application.</summary>
+    /// <summary>Gets the value in its internal storage encoding. These bytes must not be exposed to applications.</summary>
     internal ReadOnlyMemory<byte> StoredBytes { get; private init; } = Value;
 
     private ReadOnlySpan<byte> Elements =>
@@ -147,7 +147,7 @@ public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousVal
 
     internal IReadOnlyList<CollectionMember>? PreviousMembers { get; init; }
 
-    // The compiler-generated method reads PreviousValue, which throws for a collection.
+    // Replaces the compiler-generated method, which would read PreviousValue and therefore throw for a collection.
     [SuppressMessage("Style", "IDE0051", Justification = "The generated ToString method calls it.")]
     private bool PrintMembers(StringBuilder builder)
     {

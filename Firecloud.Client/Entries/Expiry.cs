@@ -27,13 +27,13 @@ public readonly record struct Expiry
         Sliding,
     }
 
-    /// <summary>Gets the expiration of a value that never expires.</summary>
+    /// <summary>Gets an option that specifies that the value never expires.</summary>
     public static Expiry Never { get; } = new(Kind.Never);
 
-    /// <summary>Gets the expiration that makes the new value keep the expiration of the value that it replaces.</summary>
+    /// <summary>Gets an option that keeps the key's current expiration when its value is replaced.</summary>
     public static Expiry Keep { get; } = new(Kind.Keep);
 
-    /// <summary>Gets the rule for an operation that keeps the existing expiration by default.</summary>
+    /// <summary>Gets the equivalent protocol rule. An unspecified expiration maps to keeping the existing one.</summary>
     internal ExpiryRule Rule =>
         _kind switch
         {
@@ -48,7 +48,7 @@ public readonly record struct Expiry
     /// <inheritdoc cref="At"/>
     public static implicit operator Expiry(DateTimeOffset time) => At(time);
 
-    /// <summary>Creates an expiration that is a duration after the cluster applies the write.</summary>
+    /// <summary>Creates a relative expiration, measured from the time at which the cluster applies the write.</summary>
     /// <param name="duration">
     /// A positive duration, which is rounded up to whole milliseconds. <see cref="Timeout.InfiniteTimeSpan"/> and
     /// <see cref="TimeSpan.MaxValue"/> mean <see cref="Never"/>.

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Entries;
 
-/// <summary>Builds the operations that change a hash, and decodes the fields of a flat hash.</summary>
+/// <summary>Builds the operations that change a hash, and decodes small hashes, which are stored as a single value.</summary>
 internal static class Hashes
 {
     /// <summary>Creates an operation that changes the given fields of a hash.</summary>

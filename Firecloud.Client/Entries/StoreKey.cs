@@ -17,7 +17,7 @@ public readonly record struct StoreKey(byte[] Bytes)
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
     /// <summary>
-    /// Gets a value indicating whether the key may be the reserved key of a lock or of a collection's page. The property is
+    /// Gets a value indicating whether the key may be one of the reserved keys that store locks and B-tree pages. The property is
     /// internal, so that applications cannot access those keys.
     /// </summary>
     internal bool AllowsLock { get; init; }

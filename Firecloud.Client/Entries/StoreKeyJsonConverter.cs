@@ -41,7 +41,7 @@ public sealed class StoreValueJsonConverter : JsonConverter<StoreValue>
 
 file static class JsonText
 {
-    // The writer would replace invalid bytes, which would map different keys to the same string.
+    // Utf8JsonWriter would silently replace invalid UTF-8, so different keys could serialize to the same string.
     public static ReadOnlySpan<byte> RequireUtf8(ReadOnlySpan<byte> bytes) =>
         Utf8.IsValid(bytes)
             ? bytes

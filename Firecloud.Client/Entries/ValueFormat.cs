@@ -16,8 +16,8 @@ internal static class ValueFormat
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
-    /// Returns the bytes to display for a value: a string unchanged, a flat collection as JSON, and a tree as a summary. The
-    /// summary is not valid JSON, so that no parser takes it for the elements.
+    /// Returns the bytes to display for a value. A string is unchanged, and a small collection is formatted as JSON. A B-tree
+    /// collection shows only its type and count, deliberately not as JSON, so that a parser cannot mistake them for the elements.
     /// </summary>
     public static ReadOnlyMemory<byte> ToDisplayBytes(ReadOnlyMemory<byte> value, ValueKind kind) =>
         kind == ValueKind.String ? value
@@ -30,8 +30,9 @@ internal static class ValueFormat
         ToJson(type, elements, isText: true);
 
     /// <summary>
-    /// Returns the JSON properties of a value. A string has "value" or "valueBase64", and a flat collection has the properties of
-    /// <see cref="WriteElements"/>. Both are exact, and an import reads them. A tree has only "type" and "count".
+    /// Returns the JSON properties that represent a value: "value" or "valueBase64" for a string, and the output of
+    /// <see cref="WriteElements"/> for a small collection. Both forms are lossless and can be imported. A B-tree collection has
+    /// only "type" and "count".
     /// </summary>
     public static (string Name, JsonNode? Value)[] ToJsonProperties(ReadOnlySpan<byte> value, ValueKind kind)
     {
@@ -45,7 +46,7 @@ internal static class ValueFormat
         return LegacyHash.Matches(value) ? [("type", "string"), property] : [property];
     }
 
-    /// <summary>Returns the properties of <see cref="WriteElements"/>.</summary>
+    /// <summary>Returns the JSON properties that <see cref="WriteElements"/> writes for the given elements.</summary>
     public static (string Name, JsonNode? Value)[] ToJsonProperties(ValueKind type, IReadOnlyList<CollectionMember> elements)
     {
         var isText = HasOnlyText(type, elements);
@@ -121,7 +122,7 @@ internal static class ValueFormat
         return output.WrittenMemory;
     }
 
-    // An infinite score is a string, because JSON has no such number.
+    // Infinite sorted-set scores are written as strings, because JSON numbers cannot represent infinity.
     private static void WriteContent(Utf8JsonWriter json, ValueKind type, IReadOnlyList<CollectionMember> elements, bool isText)
     {
         if (type is ValueKind.Set or ValueKind.List)

@@ -32,7 +32,8 @@ internal static class JsonContracts
             return;
         foreach (var property in type.Properties.Where(IsNeverRead))
             property.Set = FindSetter(property.AttributeProvider);
-        // The callbacks run for a value at any depth, but not for a property that is ignored or has its own converter.
+        // Reject lossy types in serialization callbacks, which run for values at any nesting depth but skip properties that are
+        // ignored or have their own converter.
         if (FindLoss(type, hasAllMetadata) is { } loss)
             type.OnSerializing = type.OnDeserialized = _ => throw CreateError(type.Type, loss);
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
@@ -60,7 +61,8 @@ internal static class JsonContracts
     private static string GetMemberName(JsonPropertyInfo property) =>
         (property.AttributeProvider as MemberInfo)?.Name ?? property.Name;
 
-    // The serializer can populate a collection or an object that has no setter, but not a scalar.
+    // Returns true if a property is serialized but dropped on deserialization. Without a setter, the serializer can still
+    // populate a collection or an object in place, but not a scalar.
     private static bool IsDiscarded(JsonTypeInfo type, JsonPropertyInfo property) =>
         IsNeverRead(property)
         && (
@@ -104,7 +106,8 @@ internal static class JsonContracts
         )
             return $"The field {omitted.Name} is not stored. Make it a property, mark it with [JsonInclude] or [JsonIgnore], "
                 + "or set IncludeFields in the serializer options.";
-        // A computed property may expose a private field. Metadata cannot show this, so the application must annotate the type.
+        // A getter-only property may expose a private field whose data would be lost. Reflection cannot show what a getter reads,
+        // so the application must mark purely computed properties with [JsonIgnore].
         if (type.Properties.FirstOrDefault(property => IsDiscarded(type, property)) is not { } discarded)
             return null;
         var unreadable = $"The property {GetMemberName(discarded)} cannot be read back";

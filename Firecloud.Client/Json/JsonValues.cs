@@ -31,7 +31,10 @@ internal static class JsonValues
             ExpiresAt = entry.ExpiresAt,
         };
 
-    /// <summary>Deserializes a value that will be written back, which must not drop any of its properties.</summary>
+    /// <summary>
+    /// Deserializes a value for a read-modify-write update. Throws if the stored JSON has a property that the type does not
+    /// declare, because the update would drop that property.
+    /// </summary>
     public static T? DeserializeForUpdate<T>(Entry? entry, JsonTypeInfo<T> type)
     {
         try
@@ -40,7 +43,7 @@ internal static class JsonValues
         }
         catch (JsonException e)
         {
-            _ = Deserialize(entry, type); // Throws if the cause is not an undeclared property.
+            _ = Deserialize(entry, type); // Rethrows any error other than a JSON property that T does not declare.
             throw new NotSupportedException(
                 $"The update would drop the stored property {e.Path}, which {typeof(T)} does not declare. Nothing was written. "
                     + "Keep it with [JsonExtensionData], or drop it with "
@@ -58,7 +61,8 @@ internal static class JsonValues
         return (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
     }
 
-    // These wrappers serialize without an error, but the stored JSON would be read back as an object with default values.
+    // Detects a task or an entry that was passed in place of the value it wraps. Such a wrapper serializes without an error, but
+    // the stored JSON would be read back as an object with default values.
     private static string? FindMistake<T>(T value)
     {
         var definition = typeof(T).IsGenericType ? typeof(T).GetGenericTypeDefinition() : null;
@@ -68,7 +72,8 @@ internal static class JsonValues
             : null;
     }
 
-    // Metadata that the application has built by hand cannot be resolved again, so it is used as it is.
+    // Resolves the type metadata again with options that guard against data loss. Hand-built metadata has no resolver to recreate
+    // it, so it is returned unchanged.
     private static JsonTypeInfo<T> Adapt<T>(JsonTypeInfo<T> type, bool isForUpdate = false)
     {
         ArgumentNullException.ThrowIfNull(type);

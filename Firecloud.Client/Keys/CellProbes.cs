@@ -2,7 +2,7 @@ using Firecloud.Client.Calls;
 
 namespace Firecloud.Client.Keys;
 
-/// <summary>Finds keys with which a health check can read from every cell.</summary>
+/// <summary>Finds one key in each cell (replica group), so that a health check can probe every cell with a read.</summary>
 internal static class CellProbes
 {
     /// <summary>

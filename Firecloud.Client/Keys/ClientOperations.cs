@@ -24,7 +24,7 @@ internal static class ClientOperations
         ReturnsExpiry = true,
     };
 
-    /// <summary>Creates an operation that sets the expiration of a key and a copy of a value.</summary>
+    /// <summary>Creates a put operation with the given expiration. The value is copied.</summary>
     public static Operation CreatePut(StoreValue value, Expiry expiry) => CreatePutWithoutCopy(value.CopyBytes(), expiry);
 
     /// <summary>Creates an operation that sets the value and the expiration of a key. The array must never change.</summary>

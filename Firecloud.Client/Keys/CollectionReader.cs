@@ -8,17 +8,20 @@ using Firecloud.Transport.Logs;
 namespace Firecloud.Client.Keys;
 
 /// <summary>Consecutive elements of a collection.</summary>
-/// <param name="Elements">The elements. They refer to cached pages, so an application must receive copies.</param>
+/// <param name="Elements">
+/// The elements. They point into cached B-tree pages, so copy them before returning them to an application.
+/// </param>
 /// <param name="Next">The cursor of the following elements, or 0 at the end.</param>
 internal readonly record struct ElementChunk(ArraySegment<CollectionMember> Elements, ulong Next);
 
 /// <summary>
-/// Reads the elements of one key without locking it. All reads see the same version until garbage collection deletes one of its
-/// pages. The reader then continues with the current version. The timeout of the store applies to each read.
+/// Reads a collection's elements without locking its key. All reads see the same version of the collection, unless a B-tree page
+/// of that version is garbage-collected. The reader then continues with the current version. The operation timeout applies to
+/// each read.
 /// </summary>
 /// <param name="store">The operations that execute the gets.</param>
 /// <param name="key">The key.</param>
-/// <param name="state">The result of a get of the key.</param>
+/// <param name="state">The result of reading the key, which determines the initial version.</param>
 /// <param name="cancellationToken">A token that cancels the reads.</param>
 internal sealed class CollectionReader(
     StoreOperations store,
@@ -27,40 +30,53 @@ internal sealed class CollectionReader(
     CancellationToken cancellationToken
 )
 {
-    /// <summary>The maximum size of a chunk and of its pages in bytes, unless a single element needs more.</summary>
+    /// <summary>
+    /// The maximum number of bytes that one chunk may return or load from B-tree pages, unless a single element needs more.
+    /// </summary>
     public const int MaxChunkBytes = 256 << 10;
 
     private const int MaxChunkElements = 2048;
     private const int MaxSnapshotBytes = 256 << 20;
     private const int MaxSnapshotAttempts = 3;
 
-    /// <summary>Gets the result of the get to which the latest elements belong.</summary>
+    /// <summary>Gets the result of the last read of the key, which identifies the collection version being read.</summary>
     public OperationResult State { get; private set; } = state;
 
-    /// <summary>Gets a callback that receives a read's memory usage in bytes before each fetch. It may throw.</summary>
+    /// <summary>
+    /// Gets a callback that receives a read's memory usage in bytes before more B-tree pages are fetched. The callback may throw
+    /// to abort the read.
+    /// </summary>
     public Action<long>? Charge { get; init; }
 
-    /// <summary>Gets the size of the visited nodes or selected elements at which a read is refused, in bytes.</summary>
+    /// <summary>
+    /// Gets the maximum number of bytes of B-tree nodes or elements that one read may process before it is refused.
+    /// </summary>
     public long MaxWorkBytes { get; init; } = long.MaxValue;
 
     private TreeRoot? Root => ValueKinds.IsTree(State.ValueKind) ? TreeRoot.Decode(State.ValueKind, State.Value!) : null;
 
-    /// <summary>Gets a key, and returns a reader for that version.</summary>
+    /// <summary>Reads a key, and returns a reader for the current version of its collection.</summary>
     public static Task<CollectionReader> OpenAsync(StoreOperations store, StoreKey key, CancellationToken token) =>
         store.CallAsync(key, ClientOperations.Get, state => new CollectionReader(store, key, state, token), token);
 
-    /// <summary>Returns the element with a name, or null if there is none or the key has another type.</summary>
+    /// <summary>Returns the named hash field or set member, or null if it does not exist or the key has another type.</summary>
     public Task<CollectionMember?> FindAsync(ValueKind type, byte[] name) =>
         ReadAsync(1, (collection, _) => collection.Type == type ? collection.Find(name) : null);
 
-    /// <summary>Returns about the given number of elements from a cursor, or all elements of a flat collection.</summary>
+    /// <summary>
+    /// Reads up to roughly the given number of elements, starting at a cursor. A small collection that is stored as a single
+    /// value is returned whole.
+    /// </summary>
     public Task<ElementChunk> ReadChunkAsync(ulong cursor, int limit = MaxChunkElements) =>
         ReadAsync(
             Root is { } root ? Math.Clamp(MaxChunkBytes / 2 * root.Count / root.Bytes, 1, limit) : limit,
             (collection, count) => new ElementChunk(collection.Scan(cursor, count, out var next), next)
         );
 
-    /// <summary>Returns each element once that exists throughout the enumeration. A list is returned as a snapshot.</summary>
+    /// <summary>
+    /// Enumerates the collection in chunks. An element that exists throughout the enumeration is returned exactly once. A list is
+    /// returned as a snapshot.
+    /// </summary>
     public async IAsyncEnumerable<ElementChunk> ReadChunksAsync()
     {
         var (version, treeId, chunk) = (State.Version, Root?.Id, default(ElementChunk));
@@ -74,7 +90,7 @@ internal sealed class CollectionReader(
         } while (chunk.Next != 0);
     }
 
-    /// <summary>Returns all elements of one version.</summary>
+    /// <summary>Returns a consistent snapshot of all elements.</summary>
     public async Task<List<CollectionMember>> ReadAllAsync()
     {
         const string Remedy = "Read it with ElementsAsync";
@@ -110,7 +126,8 @@ internal sealed class CollectionReader(
             Charge?.Invoke(bytes);
             if (failure is null && !pages.HasMissing)
                 return result!;
-            // After a missing page, retry with the current root. If the same page is missing again, the tree is corrupt.
+            // A missing B-tree page may have been garbage-collected, so retry from the current root. Throw on any other failure,
+            // or if the same page is missing twice, which means that the tree is corrupt.
             if (failure is not null && (failure.AbsentPage is not { } page || !absent.Add(page)))
                 throw ResultConverter.GetException(failure.Result, cancellationToken)!;
             var remainingMs = (long)(store.Timeout - Stopwatch.GetElapsedTime(startedAt)).TotalMilliseconds;
@@ -147,7 +164,8 @@ internal sealed class CollectionReader(
 
     private async Task FetchAsync(PageSet pages, long timeoutMs)
     {
-        // Limit the bytes that are kept, because the pages of a forged tree can be much larger than their parent pages declare.
+        // Cap the total size of the fetched B-tree pages, because in a maliciously crafted tree, pages can be much larger than
+        // their parents declare.
         var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxCommitBytes;
         var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), timeoutMs)
         {

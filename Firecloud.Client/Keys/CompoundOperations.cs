@@ -50,7 +50,8 @@ internal static class CompoundOperations
             var result = await WithRemainingTime().CallAsync(key, operation, r => r, cancellationToken).ConfigureAwait(false);
             if (ResultConverter.IsApplied(result))
             {
-                // The response to a retried write may lack the expiration time, so a kept expiration is taken from the old entry.
+                // The response to a retried write may lack the expiration time. If the update did not change the expiration, copy
+                // it from the old entry.
                 var entry = ResultConverter.ToEntry(result with { Value = operation.Value });
                 return entry is not null && change.Expiry.Rule == ExpiryRule.Keep
                     ? entry with

@@ -9,7 +9,10 @@ internal static class Replacements
 {
     private const int MaxAttempts = 4;
 
-    /// <summary>Executes a put or a delete that has <see cref="Operation.ReturnsOld"/> and the given expiration.</summary>
+    /// <summary>
+    /// Executes a put or a delete, and returns the previous value. The write must already have <see cref="Operation.ReturnsOld"/>
+    /// and the given expiration set.
+    /// </summary>
     public static async Task<ReplaceResult> RunAsync(
         StoreOperations store,
         StoreKey key,
@@ -19,13 +22,13 @@ internal static class Replacements
     )
     {
         if (expiry == default)
-            expiry = Expiry.Never; // A conditional write would keep the expiration by default.
+            expiry = Expiry.Never; // A put clears the expiration by default, so the conditional write below must too.
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var result = await store.CallAsync(key, write, state => state, token).ConfigureAwait(false);
             if (result.Outcome != Outcome.NeedsTree)
                 return ResultConverter.ToReplaceResult(result);
-            // Read the elements before the write, because the pages of a replaced tree can be garbage-collected.
+            // The value is a B-tree. Read its elements before replacing it, because its pages can then be garbage-collected.
             var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
             var elements = await reader.ReadAllAsync().ConfigureAwait(false);
             if (!ValueKinds.IsTree(reader.State.ValueKind))

@@ -51,7 +51,8 @@ internal static class FirecloudLocks
             {
                 key.ReleaseIfUnconfirmed(store);
                 cancellationToken.ThrowIfCancellationRequested();
-                // A closed client must not report that another holder had the lock for the entire wait.
+                // If the wait ended early because the client was closed, throw. Returning null would wrongly imply that another
+                // holder had the lock for the entire wait.
                 if (result.IsDone && !hasTimedOut)
                     store.ThrowIfClosed();
                 return key.GetOverallResult(result).GetValueOrThrow();

@@ -52,13 +52,16 @@ internal static class FirecloudScans
         }
     }
 
-    /// <summary>Validates the arguments immediately, and returns the nodes' responses, which may be empty.</summary>
+    /// <summary>
+    /// Reads a range as a sequence of result pages, some of which may be empty. The arguments are validated before enumeration
+    /// starts.
+    /// </summary>
     /// <param name="store">The store that reads the range.</param>
     /// <param name="range">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
     /// <param name="withValues">True to include the values.</param>
     /// <param name="returnsRefusal">True to return a refusal as the last response instead of throwing.</param>
-    /// <param name="isBulk">True if the read yields to the requests of other clients.</param>
+    /// <param name="isBulk">True to give the read a lower priority than the requests of other clients.</param>
     public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         StoreOperations store,
         KeyRange range,
@@ -82,7 +85,7 @@ internal static class FirecloudScans
                 else
                     ThrowIfFailed(store, range, response, stop);
                 wanted -= response.Entries.Count;
-                // The next page is read while the caller consumes this one. If the caller stops early, that read ends by itself.
+                // Prefetch the next page while the caller consumes this one. An unused prefetch completes in the background.
                 next =
                     response.Remaining is { } remaining && wanted is not <= 0
                         ? store.Ranges.ReadAsync(request with { Interval = remaining, Limit = wanted ?? int.MaxValue }, stop)
@@ -92,7 +95,10 @@ internal static class FirecloudScans
         }
     }
 
-    /// <summary>Counts the keys of a range as the total of a later step. Returns 0 if the progress has no receiver.</summary>
+    /// <summary>
+    /// Counts the keys in a range, so that a bulk operation can report its progress against a total. Returns 0 without counting
+    /// if <paramref name="progress"/> is null.
+    /// </summary>
     public static async Task<long> CountForProgressAsync(
         StoreOperations store,
         KeyRange range,

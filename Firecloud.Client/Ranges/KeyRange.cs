@@ -26,7 +26,7 @@ public sealed record KeyRange
                     : throw new InvalidOperationException("A cursor belongs to one direction. Set IsReverse before After.");
     }
 
-    /// <summary>Gets the interval that the application specified, to which the cursors of the range belong.</summary>
+    /// <summary>Gets the full interval that the application specified. A cursor is valid only for the same interval.</summary>
     internal KeyInterval Bounds { get; }
 
     /// <summary>Gets the part of <see cref="Bounds"/> that follows the cursor.</summary>
@@ -77,7 +77,7 @@ public sealed record KeyRange
     /// <summary>Returns the bounds and the direction as human-readable text.</summary>
     public override string ToString() => IsReverse ? $"{Remaining} in reverse" : $"{Remaining}";
 
-    /// <summary>Returns the cursor that continues with the given part of this range, or null if no part remains.</summary>
+    /// <summary>Returns a cursor for resuming the scan at the remaining interval, or null if nothing remains.</summary>
     internal string? FormatCursor(KeyInterval? remaining) => RangeCursor.Format(Bounds, IsReverse, remaining);
 
     private static byte[] Copy(StoreKey bound, [CallerArgumentExpression(nameof(bound))] string? name = null) =>

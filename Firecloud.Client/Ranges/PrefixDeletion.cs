@@ -6,8 +6,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client.Ranges;
 
 /// <summary>
-/// Deletes the keys of a prefix, for the client and the servers. <see cref="IFirecloudClient.DeletePrefixAsync"/> describes the
-/// guarantees.
+/// Deletes all keys that start with a prefix. Both the client and the servers use this class.
+/// <see cref="IFirecloudClient.DeletePrefixAsync"/> describes the guarantees.
 /// </summary>
 internal static class PrefixDeletion
 {
@@ -42,12 +42,12 @@ internal static class PrefixDeletion
         }
     }
 
-    /// <summary>Deletes the listed keys, until the pages end or a step fails.</summary>
-    /// <param name="interval">The range that the pages list.</param>
-    /// <param name="pages">The pages of the range. The last one may be a refusal.</param>
+    /// <summary>Deletes the keys that a range scan returns, until the scan ends or a read or delete fails.</summary>
+    /// <param name="interval">The key range that the scan covers.</param>
+    /// <param name="pages">The scan's result pages. The last one may be a refusal.</param>
     /// <param name="delete">The operation that deletes a key.</param>
     /// <param name="send">The function that submits a batch of deletes.</param>
-    /// <param name="step">The step that counts the deleted keys.</param>
+    /// <param name="step">The progress counter for the deleted keys.</param>
     /// <param name="stop">A token that cancels the listing.</param>
     public static async Task<RangeDeletion> DeletePagesAsync(
         KeyInterval interval,
@@ -60,7 +60,8 @@ internal static class PrefixDeletion
     {
         var deleted = 0L;
         var (remaining, refusal) = ((KeyInterval?)interval, default(OperationResult?));
-        // An unknown outcome is not retried. The first delete could otherwise remove a key that the caller writes after success.
+        // Do not retry a delete whose outcome is unknown. The original attempt could still be applied after the retry has
+        // succeeded, and remove a key that the caller has since recreated.
         var writer = new BulkWriter(SendAsync, result => result is { Kind: ResultKind.Refused, Reason: RefusalCode.Busy }, step);
         await writer.RunAsync(ListAsync()).ConfigureAwait(false);
         OperationResult[] failures = [.. writer.Failures.Select(failure => failure.Result)];
@@ -92,7 +93,7 @@ internal static class PrefixDeletion
         if (deletion.Failure is not { } failure)
             return;
         var cause = ResultConverter.GetException(failure, stop)!;
-        // A refusal and a cancellation both promise that nothing was written, so neither may end a partial deletion.
+        // Report a partial deletion as an unknown outcome, because a refusal or cancellation would imply that nothing changed.
         throw deletion.Deleted + deletion.Unknown == 0
             ? cause
             : new FirecloudOutcomeUnknownException(

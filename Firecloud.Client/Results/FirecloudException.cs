@@ -66,8 +66,6 @@ public enum RefusalReason
     /// <summary>The stored value does not suit the operation, for example because an increment found text.</summary>
     WrongType = 6,
 
-    /// <summary>
-    /// The user of the client's secret lacks the rights for the operation or for the key. A retry will also fail.
-    /// </summary>
+    /// <summary>The authenticated user lacks the rights for the operation or for the key. A retry will also fail.</summary>
     PermissionDenied = 7,
 }

@@ -6,10 +6,11 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client.Transactions;
 
 /// <summary>The restrictions under which a server executes a transaction for one of its users.</summary>
-/// <param name="MayLock">False if the user may only read.</param>
-/// <param name="Filter">The filter for the reads.</param>
+/// <param name="MayLock">True if the transaction may lock keys; false for a read-only user.</param>
+/// <param name="Filter">A filter that sees each read result and may discard its value.</param>
 /// <param name="BeforeCommit">
-/// Receives the result of each evaluation. If it throws, nothing is written. It must throw if the filter has discarded a value.
+/// A callback that receives the tentative result of each attempt, and can throw to prevent the commit. The callback must throw if
+/// the filter has discarded a value.
 /// </param>
 internal sealed record TxnRestrictions(bool MayLock, ReadFilter Filter, Action<TxnResult> BeforeCommit);
 
@@ -31,7 +32,9 @@ internal static class ConditionalTransactions
     public static Task<TxnResult> ExecuteAsync(StoreOperations store, Txn txn, CancellationToken cancellationToken) =>
         ExecuteAsync(store, txn, restrictions: null, cancellationToken);
 
-    /// <summary>Executes a transaction whose result a server must approve.</summary>
+    /// <summary>
+    /// Executes a conditional transaction, optionally under the restrictions that a server imposes on its user.
+    /// </summary>
     /// <param name="store">The operations that execute the transaction.</param>
     /// <param name="txn">The transaction.</param>
     /// <param name="restrictions">The restrictions of the server, or null.</param>

@@ -2,8 +2,8 @@
 // keys. If their versions are unchanged, it commits the buffered writes. Otherwise, the function runs again against the
 // transaction's values while the locks are held, so that a client cannot starve on keys that others keep changing.
 //
-// If that run reads another key, the locks are released at once, and the run continues like the first one. A key that it only
-// writes, such as one that is named after a counter, is added to the transaction, which keeps its locks.
+// If the rerun reads a key that is not locked, the locks are released immediately, and the rerun continues with ordinary gets. If
+// the rerun only writes a new key, such as one named after a counter, the transaction adds that key and keeps its locks.
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

@@ -6,14 +6,17 @@ namespace Firecloud.Client;
 /// </summary>
 public interface ITransaction
 {
-    /// <summary>Reads a key, including the transaction's own writes. An entry that it has written has no version yet.</summary>
+    /// <summary>Reads a key. The read sees this transaction's uncommitted writes, whose entries have no version yet.</summary>
     /// <param name="key">The key.</param>
     /// <returns>The entry, or null if the key does not exist.</returns>
     /// <exception cref="ArgumentException">The key is empty or reserved.</exception>
     /// <exception cref="FirecloudRefusedException">The key could not be read, or the transaction has too many keys.</exception>
     Task<Entry?> GetAsync(StoreKey key);
 
-    /// <summary>Returns true if a lock is held with a fencing token. The transaction commits only if that is still so.</summary>
+    /// <summary>
+    /// Returns true if a lock is still held under the given fencing token. The transaction commits only if this result is still
+    /// valid at commit time.
+    /// </summary>
     /// <param name="name">The name of the lock.</param>
     /// <param name="fencingToken">The holder's <see cref="IFirecloudLock.FencingToken"/>.</param>
     /// <inheritdoc cref="GetAsync" path="/exception"/>

@@ -8,8 +8,8 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client.Transactions;
 
 /// <summary>
-/// One call of a transaction method. All of its steps share one timeout, and the client's telemetry and the nodes' request
-/// metrics count the call once, when it is disposed.
+/// Tracks one application call to a transaction API. All reads and commit attempts share one timeout. Disposing the instance
+/// records the call as a single request in the client's telemetry and the nodes' metrics.
 /// </summary>
 /// <param name="store">The operations that execute the call.</param>
 /// <param name="cancellationToken">The caller's token.</param>

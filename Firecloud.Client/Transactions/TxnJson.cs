@@ -13,7 +13,7 @@ namespace Firecloud.Client.Transactions;
 /// </summary>
 internal static class TxnJson
 {
-    /// <summary>The maximum number of elements in each of the three lists.</summary>
+    /// <summary>The maximum length of the condition list, and of the operation list in each branch.</summary>
     public const int MaxListLength = Transaction.MaxKeys;
 
     private static readonly string[] ListNames = ["if", "then", "else"];
@@ -87,7 +87,7 @@ internal static class TxnJson
             json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());
     }
 
-    // The path follows the position of the reader, so that the caller can report the location of a syntax error.
+    // Updates the JSON path as the reader advances, so that the caller can report the location of a syntax error.
     private static List<T> ReadList<T>(
         ref Utf8JsonReader reader,
         string name,

@@ -4,8 +4,8 @@ using System.Text.Json;
 namespace Firecloud.Client.Transactions;
 
 /// <summary>
-/// The properties of one condition or operation in JSON. The parser takes the properties that apply, and any other property is an
-/// error. All methods report errors with a <see cref="FormatException"/> that names the JSON path.
+/// The JSON properties of one transaction condition or operation. The parser removes each property that it uses, and any leftover
+/// property is an error. All methods report errors with a <see cref="FormatException"/> that names the JSON path.
 /// </summary>
 internal sealed class TxnJsonObject
 {
@@ -77,10 +77,10 @@ internal sealed class TxnJsonObject
     /// <summary>Creates the exception for an error in a property of this object.</summary>
     public FormatException Fail(string name, string message) => CreateError($"{_path}.{name}", message);
 
-    /// <summary>Takes an optional property. A string is returned as bytes, and an integer as a long.</summary>
+    /// <summary>Removes and returns an optional property. A string is returned as bytes, and an integer as a long.</summary>
     public object? Take(string name) => _values.Remove(name, out var value) ? value : null;
 
-    /// <summary>Takes the required property that selects the kind of the object.</summary>
+    /// <summary>Removes and returns a required string property, whose value must be one of the given choices.</summary>
     public string TakeChoice(string name, params string[] choices)
     {
         var value = Take(name);
@@ -94,10 +94,10 @@ internal sealed class TxnJsonObject
         throw Fail(name, $"{problem} Specify one of: {string.Join(", ", choices)}.");
     }
 
-    /// <summary>Takes a required string property.</summary>
+    /// <summary>Removes and returns a required string property.</summary>
     public string TakeText(string name) => Encoding.UTF8.GetString(TakeString(name));
 
-    /// <summary>Takes a required string property or its Base64 variant.</summary>
+    /// <summary>Removes a required string property or its Base64 variant, and returns the bytes.</summary>
     public byte[] TakeBytes(string name)
     {
         var encodedName = name + Base64Suffix;
@@ -108,7 +108,7 @@ internal sealed class TxnJsonObject
             : TakeString(encodedName);
     }
 
-    /// <summary>Throws if the object has a property that has not been taken.</summary>
+    /// <summary>Throws if the object has a property that the parser has not consumed.</summary>
     public void RequireAllTaken()
     {
         if (_values.Count > 0)

@@ -7,8 +7,9 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client.Watches;
 
 /// <summary>
-/// The part of a watch that follows one cell. It runs one step at a time, which either waits for a response or reads the keys
-/// that the last response named. The steps of different cells are independent, so an unavailable cell delays no other cell.
+/// Receives a watch's changes from one cell (replica group). It runs one step at a time: either a long poll for changes, or a
+/// read of the keys that the last poll reported as changed. Each cell has its own instance, so an unavailable cell does not delay
+/// the others.
 /// </summary>
 internal sealed class CellWatch : IDisposable
 {
@@ -21,8 +22,8 @@ internal sealed class CellWatch : IDisposable
     private readonly Queue<Key[]> _batches = [];
     private Task<(WatchResponse Response, long ArrivedMs)>? _request;
     private Task<List<(Key Key, OperationResult Result)>>? _read;
-    private WatchEvent? _heldBack; // The last event carries the resume token, so it waits until no further event follows.
-    private WatchToken? _token; // The token of the last response, until the response's events have been delivered.
+    private WatchEvent? _heldBack; // The latest event, withheld because a response's final event must carry the resume token.
+    private WatchToken? _token; // The last response's resume token, kept until that response's events are delivered.
 
     public CellWatch(StoreOperations store, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
     {
@@ -34,13 +35,13 @@ internal sealed class CellWatch : IDisposable
 
     public int Cell { get; }
 
-    /// <summary>Gets the running step, or null if <see cref="StartStep"/> must be called.</summary>
+    /// <summary>Gets the current long poll or key read, or null if <see cref="StartStep"/> must be called.</summary>
     public Task? Step => (Task?)_request ?? _read;
 
     /// <summary>Gets a value indicating whether the last request to the cell has failed.</summary>
     public bool IsFailing => _nodes.LastError.Length > 0;
 
-    /// <summary>Starts the next step unless one is running, and returns the running step.</summary>
+    /// <summary>Starts the next long poll or key read unless one is in progress, and returns its task.</summary>
     public Task StartStep()
     {
         if (Step is not null)
@@ -50,7 +51,9 @@ internal sealed class CellWatch : IDisposable
             : _request = RequestAsync();
     }
 
-    /// <summary>Ends the completed step, and returns the events to deliver. An error of the step is rethrown.</summary>
+    /// <summary>
+    /// Processes the completed long poll or key read, and returns the events to deliver. Rethrows the exception if it failed.
+    /// </summary>
     public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
     {
         var (request, read, nowMs) = (_request, _read, _store.Time.MonotonicMs());
@@ -77,7 +80,9 @@ internal sealed class CellWatch : IDisposable
         return events;
     }
 
-    /// <summary>Discards the undelivered changes, because the watch is about to report a gap that covers them.</summary>
+    /// <summary>
+    /// Discards the undelivered changes before the watch resynchronizes. The application receives a Gap event in their place.
+    /// </summary>
     public void OnFullRead(WatchCoverage coverage)
     {
         Abandon(_read);
@@ -90,7 +95,7 @@ internal sealed class CellWatch : IDisposable
     /// <inheritdoc cref="WatchReader.OnListed"/>
     public void OnListed() => _reader.OnListed(_store.Time.MonotonicMs());
 
-    /// <summary>Cancels the running step.</summary>
+    /// <summary>Cancels the long poll or key read that is in progress.</summary>
     public void Dispose()
     {
         Abandon(Step);
@@ -101,8 +106,8 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Observes the error of a task, so that the application does not get an UnobservedTaskException event.</summary>
     internal static void Abandon(Task? task) => _ = task?.ContinueWith(t => t.Exception, TaskScheduler.Default);
 
-    // Also returns the arrival time. A response that arrives during a listing of all keys is processed later, and only its
-    // arrival time shows that it may be older than the listing.
+    // Long-polls the cell, and returns the response with its arrival time. If the watch is listing all keys, the response is
+    // processed only afterwards, and the arrival time reveals that its changes may be older than the listed values.
     private async Task<(WatchResponse, long)> RequestAsync()
     {
         var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);

@@ -9,10 +9,11 @@ namespace Firecloud.Client.Watches;
 /// <summary>Runs watches. <see cref="IFirecloudClient.WatchAsync"/> describes the guarantees.</summary>
 internal static class FirecloudWatches
 {
-    // The interval at which a watch checks the client's map while the cells do not agree with that map.
+    // How often a watch checks for a newer cluster map while the shards that the cells report do not match the client's map.
     private static readonly TimeSpan MapCheckInterval = TimeSpan.FromMilliseconds(50);
 
-    // The map is also checked periodically otherwise, because a removed cell cannot report that its shards have moved.
+    // How often a watch checks for a newer cluster map in normal operation. Polling is needed because a cell that was removed
+    // from the cluster cannot report that its shards have moved.
     private static readonly TimeSpan IdleMapCheckInterval = TimeSpan.FromSeconds(1);
 
     // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
@@ -65,7 +66,7 @@ internal static class FirecloudWatches
         }
     }
 
-    /// <summary>Returns the token that covers the events delivered so far, or null if there is none.</summary>
+    /// <summary>Returns the resume token for the events delivered so far, or null if there is none.</summary>
     public static string? FormatToken(WatchCoverage coverage) =>
         coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(parts) : null;
 
@@ -88,7 +89,7 @@ internal static class FirecloudWatches
         var stalls = new PartialStalls(options.OnStall);
         options = options with { OnStall = stalls.OnStall };
         var isFirst = options.ResumeAfter is null;
-        (TaskCompletionSource<bool> End, Task Monitor)? wait = null; // Reports a stall while a full read has to wait.
+        (TaskCompletionSource<bool> End, Task Monitor)? wait = null; // Reports a stall if resynchronization is delayed.
         var idleMapCheck = Task.CompletedTask;
         while (true)
         {

@@ -21,7 +21,9 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
     public string LastError { get; private set; } = "";
 
-    /// <summary>Waits until the client knows the members, and checks a request against their limits.</summary>
+    /// <summary>
+    /// Waits until the client is connected, and validates the watched key or prefix against the key size limit.
+    /// </summary>
     /// <exception cref="ArgumentException">The watched key or prefix is too long.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public async Task<Membership> ConnectAsync(WatchRequest request, CancellationToken stop)

@@ -2,11 +2,15 @@ using System.Diagnostics;
 
 namespace Firecloud.Client.Watches;
 
-/// <summary>Separates the stalls of some cells from the stalls of a whole watch. This class is thread-safe.</summary>
-/// <param name="onStall">The callback for the stalls during which no cell serves the watch.</param>
+/// <summary>
+/// Distinguishes a partial stall, in which only some cells (replica groups) stop responding to a watch, from a stall of the whole
+/// watch. This class is thread-safe.
+/// </summary>
+/// <param name="onStall">The callback to invoke when no cell serves the watch.</param>
 internal sealed class PartialStalls(Action<string>? onStall)
 {
-    // This threshold lies between a healthy cell's longest response interval (3 s) and the stall timeout (6 s).
+    // A stall is partial if any cell has responded within this time. The value lies between a healthy cell's longest response
+    // interval (3 s) and the stall timeout (6 s).
     private static readonly TimeSpan MaxSilence = TimeSpan.FromSeconds(5);
 
     private long _servedAt;
@@ -23,6 +27,6 @@ internal sealed class PartialStalls(Action<string>? onStall)
             onStall?.Invoke(message);
     }
 
-    /// <summary>Returns the message of a partial stall that has not been returned yet, or null.</summary>
+    /// <summary>Returns and clears the pending error message about stalled cells, or returns null if there is none.</summary>
     public string? Take() => Interlocked.Exchange(ref _message, null);
 }

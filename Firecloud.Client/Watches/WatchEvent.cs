@@ -43,8 +43,8 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     internal bool HasExpired { get; init; }
 
     /// <summary>
-    /// Gets the error message if a Gap event reports only that the changes of some cells are delayed, and otherwise null. No
-    /// listing follows such an event. See <see cref="WatchOptions.ReportsPartialStalls"/>.
+    /// Gets the error message if this Gap event only warns that changes from some cells (replica groups) are delayed; otherwise
+    /// null. The watch does not list the keys again after such an event. See <see cref="WatchOptions.ReportsPartialStalls"/>.
     /// </summary>
     internal string? Stall { get; init; }
 

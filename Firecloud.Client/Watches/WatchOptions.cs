@@ -40,11 +40,12 @@ public sealed record WatchOptions
     internal RangeScope? Scope { get; init; }
 
     /// <summary>
-    /// Gets a function that decides whether a changed value that is too large for a notification is read. Null reads all values.
+    /// Gets a predicate that decides whether to fetch a key's new value when the value was too large to include in the change
+    /// notification. If the predicate is null, all such values are fetched.
     /// </summary>
     internal Func<Key, bool>? NeedsValue { get; init; }
 
-    /// <summary>Gets the number of changed keys whose values the watch reads and holds at a time.</summary>
+    /// <summary>Gets the maximum number of changed keys whose values the watch fetches in one batch.</summary>
     internal int ReadBatchSize { get; init; } = 256;
 
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>

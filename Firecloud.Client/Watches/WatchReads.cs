@@ -112,7 +112,7 @@ internal static class WatchReads
             var done = new List<(Key Key, OperationResult Result)>();
             while (true)
             {
-                // A node reports the key of a lock only to a watch of that lock, which must be able to read the key.
+                // Allow reserved lock keys. This is safe because a node reports a lock's key only to a watch on that lock.
                 var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
                 var results = await store.RunBatchAsync(gets, store.Timeout, isInternal: true, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();

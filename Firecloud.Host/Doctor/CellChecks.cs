@@ -2,10 +2,12 @@ using Firecloud.Protocol.Cells;
 
 namespace Firecloud.Host.Doctor;
 
-/// <summary>Diagnoses the problems that concern a whole cell or the control plane of a cluster that has a cluster map.</summary>
+/// <summary>Diagnoses problems in a scaled-out cluster that affect a whole cell (replica group) or the control plane.</summary>
 internal static class CellChecks
 {
-    /// <summary>Finds the problems that make the keys of a cell unavailable, either everywhere or through some nodes.</summary>
+    /// <summary>
+    /// Finds the problems that make a cell's keys unavailable, either entirely or to the clients of some nodes.
+    /// </summary>
     public static IEnumerable<Finding> FindFaults(CellOverview cluster)
     {
         foreach (var cell in cluster.Cells)

@@ -15,7 +15,10 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
 
     public bool IsServing => Statuses.Any(s => s.Serving);
 
-    /// <summary>Gets the reason why the cell is suspended or contradicts the map of another cell, or null.</summary>
+    /// <summary>
+    /// Gets the reason why the cell is suspended or disagrees with another cell about the cluster map, or null if it has neither
+    /// problem.
+    /// </summary>
     public string? Diagnosis { get; init; }
 
     public bool IsMoving => Status.Importing + Status.Exporting > 0;
@@ -23,10 +26,12 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
     /// <summary>Gets a value indicating whether a member is down while the cell still has the quorum to replace it.</summary>
     public bool NeedsSpare => IsServing && Nodes.Any(n => n.Status is null);
 
-    /// <summary>Gets the copied fraction of the shards that the cell exports, or null if no member copies any.</summary>
+    /// <summary>
+    /// Gets the copy progress of the shards that are moving out of this cell, from 0 to 1, or null if none are being copied.
+    /// </summary>
     public double? ExportProgress => Statuses.Max(s => s.ScaleOut?.ExportProgress);
 
-    /// <summary>Gets the reason why the cell is not fully healthy as a clause, or null if the cell is healthy.</summary>
+    /// <summary>Gets a phrase that explains why the cell is not fully healthy, or null if the cell is healthy.</summary>
     public string? Fault =>
         (IsServing ? null : "none of its members is serving requests")
         ?? (Diagnosis is null ? null : "it is suspended or contradicts the cluster map")
@@ -49,15 +54,16 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
 }
 
 /// <summary>The cells and the control plane of a cluster, combined from the statuses of its nodes.</summary>
-/// <param name="Reference">The status whose map lists the cells. It comes from cell 0 if that cell is serving.</param>
+/// <param name="Reference">The node status that supplies the cluster map. It comes from cell 0 if that cell is serving.</param>
 /// <param name="Cells">The cells that have not been removed, in ascending order of their numbers.</param>
 internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<SurveyedCell> Cells)
 {
-    /// <summary>Gets the mode of the balancer, or null if the cluster has never grown.</summary>
+    /// <summary>Gets the shard balancer's mode, or null if the cluster has never had a spare node or a second cell.</summary>
     public string? BalancerMode => Reference.ScaleOut is { HasGrown: true } cells ? cells.Balancer : null;
 
     /// <summary>
-    /// Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.
+    /// Gets the control plane status, preferably from the node that runs the shard balancer, or null if no node has joined the
+    /// control plane.
     /// </summary>
     public ControlPlaneStatus? ControlPlane =>
         Cells
@@ -68,7 +74,9 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             .FirstOrDefault()
             .Control;
 
-    /// <summary>Gets the balancer's latest report, or null if there is none or the cells have nothing left to do.</summary>
+    /// <summary>
+    /// Gets the shard balancer's latest decision, or null if there is none or all cells are balanced and healthy.
+    /// </summary>
     public string? Decision => IsBalanced && Cells.All(cell => cell.Fault is null) ? null : ControlPlane?.Decision;
 
     public IReadOnlyList<InventoryNode> Inventory => ControlPlane?.Nodes ?? [];
@@ -77,7 +85,7 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
 
     public bool IsMoving => Cells.Any(cell => cell.IsMoving);
 
-    /// <summary>Gets a value indicating whether no move is unfinished and no further move is needed.</summary>
+    /// <summary>Gets a value indicating whether the shards are evenly spread over the active cells and none is moving.</summary>
     public bool IsBalanced
     {
         get
@@ -99,7 +107,8 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             .Where(s => known.Overlaps(GetListedMembers(s)))
             .DefaultIfEmpty(home)
             .ToArray();
-        // Prefer the cluster map with the most cells, because cell 0 lists only itself after it has lost its state.
+        // If nodes report different cluster maps, prefer the one with the most cells. A cell 0 that was recreated after losing
+        // its state reports a map that lists only itself.
         var cluster = statuses
             .GroupBy(s => s.ScaleOut?.ClusterId)
             .MaxBy(g => (g.Max(s => s.ScaleOut?.Cells.Count), g.Key is not null))!;
@@ -121,15 +130,15 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
         );
     }
 
-    /// <summary>Returns the addresses of the members of all cells in a node's map.</summary>
+    /// <summary>Returns the address of every member that a node's cluster map lists.</summary>
     public static IEnumerable<string> GetListedMembers(NodeStatus status) =>
         status.ScaleOut?.Cells.SelectMany(cell => cell.Members) ?? [];
 
     public SurveyedCell? FindCell(int id) => Cells.FirstOrDefault(cell => cell.Id == id);
 
-    /// <summary>Returns the reason why the removal of a cell could not finish, or null if there is none.</summary>
+    /// <summary>Returns the reason why a cell cannot be removed, or null if this check finds no obstacle.</summary>
     public string? CheckRemoval(int id) =>
-        // Cell 0 refuses to remove itself or an unknown cell, and that reason takes precedence.
+        // Skip the checks for cell 0 and for unknown or inactive cells. The cluster validates those requests itself.
         id == 0
         || FindCell(id) is not { Status.IsActive: true } cell
             ? null
@@ -151,7 +160,7 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             ).Id
         );
 
-    /// <summary>Describes the unfinished moves and everything that delays a move, in one sentence each.</summary>
+    /// <summary>Returns sentences that describe the shard moves in progress and anything that delays them.</summary>
     public IEnumerable<string> DescribeActivity()
     {
         foreach (var cell in Cells.Where(cell => cell.Status.Exporting > 0))

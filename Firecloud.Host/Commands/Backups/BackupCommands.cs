@@ -34,7 +34,7 @@ internal static class BackupCommands
         {
             Description =
                 "A directory, a new file, or - for standard output. A new path without an extension is created as a directory. In a directory, the file is named after the cluster ID and the time.",
-            // A required argument would also be required by the verify subcommand.
+            // Declared as optional, because the parser would otherwise also require this argument for "backup verify".
             Arity = ArgumentArity.ZeroOrOne,
         };
         var keep = new Option<int?>("--keep")
@@ -250,7 +250,7 @@ internal static class BackupCommands
                             : parseResult.GetValue(prefix) is { } start
                                 ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, cancellationToken)
                             : FirecloudLines.ExportAsync(client, output, progress, cancellationToken));
-                        // On standard output, a summary would be mixed with the exported data.
+                        // Omit the summary when exporting to standard output, where it would be mixed with the data.
                         return () =>
                             name == BackupStreams.Name
                                 ? ExitCodes.Success
@@ -427,7 +427,7 @@ internal static class BackupCommands
         return print();
     }
 
-    // Unlike the missing shards of a partial backup, a corrupt key is an omission that the operator has not requested.
+    // Skipped corrupt keys cause a nonzero exit code. Skipped shards do not, because the operator has allowed a partial backup.
     private static int GetExitCode(BackupSummary summary) =>
         summary.CorruptKeys.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
 

@@ -5,7 +5,7 @@ namespace Firecloud.Host.Commands.Backups;
 /// <summary>Creates the directory of scheduled backups, and deletes the backups that are no longer needed.</summary>
 internal static class BackupDirectory
 {
-    /// <summary>Creates the target of a backup as a directory, unless the target exists or names a file.</summary>
+    /// <summary>Creates the backup target directory, unless it exists or the path has a file extension.</summary>
     /// <param name="target">The path from the command line.</param>
     /// <param name="isRequired">True if the target must be a directory, whatever its name.</param>
     /// <exception cref="BackupFileException">The directory cannot be created.</exception>
@@ -29,7 +29,9 @@ internal static class BackupDirectory
         }
     }
 
-    /// <summary>Returns the backup in a directory that contains exactly one. Any other path is returned unchanged.</summary>
+    /// <summary>
+    /// If the path is a directory with exactly one backup, returns that file's path. Otherwise, returns the path unchanged.
+    /// </summary>
     public static string ResolveFile(string path) =>
         Directory.Exists(path) && Directory.GetFiles(path, "*.backup", new EnumerationOptions()) is [var only] ? only : path;
 
@@ -43,7 +45,7 @@ internal static class BackupDirectory
     {
         var (newFile, clusterId) = (new FileInfo(newest.File), newest.Header.ClusterId);
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
-        // Consider only backups older than the new one, so that concurrent runs cannot delete each other's and leave none.
+        // Prune only backups older than the new one, so that two concurrent runs cannot delete each other's new backups.
         var older = newFile
             .Directory!.GetFiles()
             .Where(file => BackupNames.IsGenerated(file.Name, clusterId) && file.LinkTarget is null)

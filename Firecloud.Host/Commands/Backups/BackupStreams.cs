@@ -51,7 +51,7 @@ internal static class BackupStreams
                 }
             });
 
-    // A blocked standard stream ignores the cancellation token.
+    // WaitAsync is needed because a blocked read or write on a standard stream ignores the cancellation token.
     private static Task CopyAsync(Stream source, Stream destination, CancellationToken cancellationToken) =>
         source.CopyToAsync(destination, cancellationToken).WaitAsync(cancellationToken);
 

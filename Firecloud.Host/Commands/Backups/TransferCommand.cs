@@ -10,7 +10,7 @@ using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Commands.Backups;
 
-/// <summary>Runs the <see cref="Transfer"/> of an import, or of an export to Redis, and prints its report.</summary>
+/// <summary>Runs an import, or an export to Redis, and prints the <see cref="Transfer"/> report.</summary>
 /// <param name="parsed">The command line.</param>
 /// <param name="name">The file or URL.</param>
 /// <param name="stop">A token that cancels the command.</param>
@@ -56,10 +56,14 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     private bool IsLines => !RedisOptions.IsUrl(name) && !parsed.GetValue(Etcd);
 
-    // JSON Lines are compared only if an option requires it, because a comparison reads the whole target even for a few lines.
+    // True if the source is compared with the target's existing keys. A JSON Lines import skips the comparison unless an option
+    // requires it, because comparing reads the whole target even for a small file.
     private bool Compares => !IsLines || new[] { DryRun, Verify, Skip, Delete }.Any(option => parsed.GetValue(option));
 
-    /// <summary>Adds options to a command, and rejects those that do not apply to its argument.</summary>
+    /// <summary>
+    /// Adds the file options and the Redis options to a command, with a validator that rejects file options for a Redis URL and
+    /// vice versa.
+    /// </summary>
     public static void AddOptions(Command command, Argument<string> location, Option[] forFile, Option[] forRedis)
     {
         foreach (var option in forFile.Union(forRedis))
@@ -187,7 +191,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
     private async Task ShowProgressAsync(Func<IProgress<BulkProgress>?, Task> run) =>
         await ProgressBar.RunAsync(_json, async progress =>
         {
-            // Neither standard input nor StackExchange.Redis observes the token.
+            // WaitAsync is needed because neither standard input nor StackExchange.Redis observes the cancellation token.
             await Task.Run(() => run(progress), stop).WaitAsync(stop);
             return true;
         });

@@ -189,7 +189,8 @@ internal static class CellCommands
         {
             if (await SurveyAsync(client, seeds, stop) is not { } cluster)
                 return null;
-            // Refresh the seeds, because a change can take hours, during which the members of cell 0 may be replaced.
+            // Refresh the addresses to poll, because adding or removing a cell can take hours, during which the polled nodes may
+            // be replaced.
             seeds = [.. cluster.Cells[0].Status.Members, cluster.Reference.Address];
             var (state, detail) = progress.Evaluate(cluster);
             if (state != ChangeState.Pending)

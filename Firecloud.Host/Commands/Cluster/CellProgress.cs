@@ -3,10 +3,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands.Cluster;
 
-/// <summary>Follows the addition or the removal of a cell through consecutive overviews of the cluster.</summary>
+/// <summary>Tracks the progress of adding or removing a cell (replica group), based on successive cluster status polls.</summary>
 /// <param name="cellId">The number of the cell.</param>
 /// <param name="isRemoval">True if the cell is being removed, and false if it is being added.</param>
-/// <param name="committed">The record of cell 0 that started the change.</param>
+/// <param name="committed">The configuration record that cell 0 committed to start the change.</param>
 internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationRecord committed)
 {
     private bool _wasListed;

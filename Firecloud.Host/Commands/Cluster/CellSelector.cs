@@ -6,7 +6,10 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Host.Commands.Cluster;
 
-/// <summary>Sends an administrative command to a serving member of the right cell, given any nodes of the cluster.</summary>
+/// <summary>
+/// Finds a serving member of the target cell (replica group), starting from any nodes of the cluster, and sends an admin command
+/// to it.
+/// </summary>
 /// <param name="client">The client that sends the requests.</param>
 /// <param name="nodes">The addresses of the nodes that the user specified.</param>
 /// <param name="selectCell">
@@ -47,8 +50,8 @@ internal sealed class CellSelector(FirecloudClient client, IReadOnlyList<string>
     }
 
     /// <summary>
-    /// Sends a command, and repeats it while it is refused for a transient reason. A node briefly has no quorum after a change,
-    /// and a command can lose against a concurrent update of the configuration record.
+    /// Sends a command, and retries while it is refused for a transient reason, such as a brief loss of quorum after a membership
+    /// change or a conflict with a concurrent configuration update.
     /// </summary>
     /// <param name="node">The status of the member that receives the first attempt.</param>
     /// <param name="send">A function that sends the command to an address, with a timeout.</param>

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Cells;
 
 namespace Firecloud.Host.Commands.Cluster;
 
-/// <summary>Prints the cells, the spares and the state of the balancer.</summary>
+/// <summary>Prints the cluster's cells (replica groups), its spare nodes and the shard balancer's state.</summary>
 internal static class CellTable
 {
     public static int Print(CellOverview cluster, bool json) =>
@@ -21,14 +21,14 @@ internal static class CellTable
             ("spares", new JsonArray([.. cluster.Spares.Select(spare => (JsonNode)spare.Address)]))
         );
 
-    /// <summary>Returns a line with the number, the state and the shards of a cell.</summary>
+    /// <summary>Returns a heading that shows a cell's number, state and shard count.</summary>
     public static string FormatHeading(SurveyedCell cell) =>
         $"cell {cell.Id}: {cell.Status.State}, {(cell is { IsServing: true, Diagnosis: null } ? "serving" : "not serving")}, "
         + Printer.FormatCount(cell.Status.Shards, "shard")
         + (cell.Status.Importing > 0 ? $", importing {cell.Status.Importing}" : "")
         + (cell.Status.Exporting > 0 ? $", exporting {cell.Status.Exporting}" : "");
 
-    /// <summary>Returns the lines that describe the spares, the balancer and the moves.</summary>
+    /// <summary>Returns the lines that describe the spare nodes, the shard balancer and the shard moves.</summary>
     public static IEnumerable<string> FormatControlPlane(CellOverview cluster)
     {
         yield return cluster.Spares.Count == 0 ? "spares: none" : "spares:";

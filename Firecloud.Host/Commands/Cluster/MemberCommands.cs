@@ -233,7 +233,8 @@ internal static class MemberCommands
             .Cells.FirstOrDefault(c => cell is null ? c.Members.Contains(member, StringComparer.OrdinalIgnoreCase) : c.Id == cell)
             ?.Id;
 
-    // A command that names neither a member nor a cell must not change whichever cell happens to respond first.
+    // Returns an error if the target cell does not exist or is ambiguous. With several cells, a command must name a member or a
+    // cell, or it would change whichever cell happened to respond first.
     private static string? CheckCell(NodeStatus status, int? cell, MemberRequest? request)
     {
         int[] cells = [.. status.ScaleOut?.Cells.Select(c => c.Id) ?? [0]];

@@ -85,7 +85,7 @@ internal static class DevCommand
                 $"{file}: {name} cannot be set for the local cluster. Use --data and --port-offset, or run 'firecloud serve'."
             );
         }
-        // The nodes share one heap, half of which may hold data.
+        // In-memory nodes share this process's heap, so divide half of the available memory among them.
         var storage = SettingsLayer.Parse(
             DataOption.Name,
             directory is null
@@ -213,7 +213,7 @@ internal static class DevCommand
                 }
                 catch (AskTimeoutException)
                 {
-                    // The node is overloaded, so the wait continues.
+                    // The node is too busy to return its status. Keep polling.
                 }
             }
         }

@@ -134,7 +134,7 @@ internal static class InitCommand
                 outputDirectory,
                 areHostsUnique && !machines[i].StartsWith('[') ? machines[i].Split(':')[0] : members[i].ToFileName()
             );
-            // Nodes with loopback addresses run on this machine, so their files work where they are written.
+            // A node with a loopback address runs on this machine, so its paths point into the generated directory.
             var (secretFile, defaultData) = MachineAddresses.IsLoopback(members[i])
                 ? (Path.GetFullPath($"{machineDirectory}/secret"), Path.GetFullPath($"{machineDirectory}/data"))
                 : ("/etc/firecloud/secret", "/var/lib/firecloud/node-{node}");
