@@ -8,7 +8,9 @@ namespace Firecloud.Actors.Access;
 /// <summary>Writes the audit entries of all listeners in one format. The caller checks the audit level first.</summary>
 /// <param name="log">The node's log.</param>
 /// <param name="noun">The plural word for the requests in a summary of refusals, such as "writes".</param>
-/// <param name="time">The clock that ends each interval, or null if the owner calls <see cref="EndInterval"/> itself.</param>
+/// <param name="time">
+/// The clock that ends each rate-limit interval, or null if the caller invokes <see cref="EndInterval"/> itself.
+/// </param>
 internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider? time)
 {
     /// <summary>The outcome of a command that was executed.</summary>
@@ -23,18 +25,20 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
     /// <summary>The maximum number of bytes of an argument that are logged.</summary>
     public const int MaxArgumentBytes = 128;
 
-    /// <summary>The number of refusals of one principal that are logged individually in an interval.</summary>
+    /// <summary>The maximum number of refusals to log individually per principal and rate-limit interval.</summary>
     public const int MaxRefusalsPerPrincipal = 100;
 
-    /// <summary>The number of refusals before a login that are logged individually for one address in an interval.</summary>
+    /// <summary>
+    /// The maximum number of refusals to log individually per IP address and interval, for clients that have not logged in.
+    /// </summary>
     public const int MaxRefusalsPerAddress = 10;
 
     /// <summary>
-    /// The number of addresses that have their own limit in an interval. Further addresses share one limit.
+    /// The maximum number of IP addresses that are rate-limited separately per interval. Further addresses share one limit.
     /// </summary>
     public const int MaxAddresses = 32;
 
-    /// <summary>The length of an interval, in milliseconds.</summary>
+    /// <summary>The length of the interval over which refusal logging is rate-limited, in milliseconds.</summary>
     public const int IntervalMs = 10_000;
 
     private const int MaxArgumentsPerLine = 8;
@@ -99,12 +103,13 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
             if (source is not null && !_sources.Contains(source))
                 _sources.Add(source = _sources.Count < MaxAddresses ? source : IPAddress.None);
             var limit = source is null ? MaxRefusalsPerPrincipal : MaxRefusalsPerAddress;
-            // A constant time keeps the limiter from resetting itself. Only EndInterval resets it, and logs the suppressed count.
+            // Pass a constant time so that the rate limiter never resets itself. Only EndInterval may reset it, because that
+            // method also logs the number of suppressed entries.
             return _refusals.Admit((user, source), nowMs: 0, limit, clientAddress) is not null;
         }
     }
 
-    /// <summary>Writes one entry for each principal or address with the number of its refusals that were not logged.</summary>
+    /// <summary>Ends the rate-limit interval, and logs the number of suppressed refusals for each principal or address.</summary>
     public void EndInterval()
     {
         lock (_sources)

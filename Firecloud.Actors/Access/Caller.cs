@@ -23,7 +23,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// <summary>Gets a value indicating whether the sender is another member of this cell or of another cell.</summary>
     public bool IsMember => Requester is { Principal: null, IsTrusted: true };
 
-    /// <summary>Gets the restrictions that the caller's client library applies before a transaction locks keys.</summary>
+    /// <summary>
+    /// Gets the caller's access restrictions, which its client library checks before a transaction locks any key.
+    /// </summary>
     public ClientRights Rights => new(Principal.Level == AccessLevel.Read, Principal.Prefixes);
 
     /// <summary>Formats a requester's verified IP address and its port for the audit log.</summary>
@@ -78,9 +80,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             };
 
     /// <summary>
-    /// Returns the reason why the caller may not send a request, or null if it may. A lock is authorized by its name, and a
-    /// collection page by the collection's key. A transaction's commit record is protected by its secret name, and may list only
-    /// keys that the caller may write.
+    /// Returns the reason why the caller may not send a request, or null if it may. The caller's key prefixes are checked against
+    /// the name of a lock, the collection key of a B-tree page, and each key that a transaction's commit record writes. The
+    /// commit record's own key is not checked, because other clients cannot guess it.
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
@@ -95,7 +97,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         ?? GetCommitDenial(request)
         ?? GetBackupDenial(request);
 
-    /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>
+    /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
     public string? GetDenial(KeyInterval interval) =>
         GetDenial(AccessLevel.Read)
         ?? (
@@ -105,8 +107,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         );
 
     /// <summary>Restricts a watch to the keys that the caller may read.</summary>
-    /// <param name="request">The request, whose filter is replaced if it selects other keys as well.</param>
-    /// <returns>The reason why the caller may not read any of the watched keys, or null if the watch may run.</returns>
+    /// <param name="request">The watch request. Its filter is narrowed if it selects keys that the caller may not read.</param>
+    /// <returns>A denial reason if the caller may read none of the watched keys, and otherwise null.</returns>
     public string? Restrict(ref WatchRequest request)
     {
         var (prefix, principal) = (request.Prefix, Principal);
@@ -130,7 +132,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             ? "This client is too old to take a consistent backup. Use the same version as the nodes."
             : null;
 
-    // Nodes apply the writes of a commit with their own rights, so a forged commit must not name other users' keys.
+    // Checks that the caller may write every key listed in a transaction's commit record. Nodes apply those writes with full
+    // rights, so a forged record could otherwise change other users' keys.
     private string? GetCommitDenial(Request request)
     {
         if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))

@@ -6,10 +6,10 @@ namespace Firecloud.Actors.Access;
 /// <summary>Specifies how much of a node's status a user may see.</summary>
 internal enum StatusView
 {
-    /// <summary>The view of users with key prefixes, which has no totals of keys, data, clients or requests.</summary>
+    /// <summary>The view for users who are restricted to key prefixes. It omits key, data, client and request totals.</summary>
     Health,
 
-    /// <summary>The view of other users without admin rights, which has no clients, paths or details of failures.</summary>
+    /// <summary>The view for non-admin users without key prefixes. It omits clients, paths and failure details.</summary>
     Totals,
 
     /// <summary>The view of administrators.</summary>
@@ -30,7 +30,7 @@ internal static class StatusFilter
     /// <summary>Returns the status as a user may see it.</summary>
     public static NodeStatus Restrict(NodeStatus status, Principal user) => Restrict(status, GetView(user));
 
-    /// <summary>Returns one view of the status.</summary>
+    /// <summary>Returns the status without the fields that the given view hides.</summary>
     public static NodeStatus Restrict(NodeStatus status, StatusView view) =>
         view switch
         {

@@ -9,7 +9,7 @@ namespace Firecloud.Actors.Control;
 
 /// <summary>Surveys the cluster periodically, and sends the commands that the <see cref="Balancer"/> plans.</summary>
 /// <param name="settings">The settings of the control plane.</param>
-/// <param name="queries">The means of contacting data nodes.</param>
+/// <param name="queries">The helper that sends requests to data nodes.</param>
 /// <param name="log">The log of the node.</param>
 /// <param name="report">A callback that receives the current decision whenever it changes.</param>
 internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queries, ILoggingAdapter log, Action<string?> report)
@@ -51,7 +51,7 @@ internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queri
         var map = Merge(getMap());
         var members = new BalancerSurvey(map, inventory, []).GetCellsToAsk().SelectMany(cell => cell.Members);
         var statuses = await queries.GetStatusesAsync(map, members, cancellationToken).ConfigureAwait(false);
-        // The map is read again, so that a pause that was requested during the survey takes effect immediately.
+        // Read the cluster map again, in case an operator paused the balancer while the statuses were being fetched.
         var survey = new BalancerSurvey(Merge(getMap()), inventory, statuses);
         _history.Observe(survey, TimeProvider.System.MonotonicMs());
         var plan = Balancer.Plan(survey, _history);

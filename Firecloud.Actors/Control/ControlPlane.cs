@@ -11,7 +11,8 @@ using Firecloud.Transport.Runtime;
 namespace Firecloud.Actors.Control;
 
 /// <summary>
-/// Runs the control system of a member or a spare, and restarts it when it is downed. This type is thread-safe.
+/// Runs the control plane's actor system on a member or spare node, and restarts that system when Akka.Cluster downs it. This
+/// type is thread-safe.
 /// </summary>
 internal sealed class ControlPlane
 {
@@ -24,7 +25,7 @@ internal sealed class ControlPlane
 
     private const int OtherContacts = 4;
 
-    // Starting an actor system is expensive, so the delays double while the control port stays blocked or in use.
+    // Starting an actor system is expensive, so restarts back off exponentially while the control port is blocked or in use.
     private const int MaxBackoff = 16;
 
     private readonly ActorSystem _owner;
@@ -43,10 +44,12 @@ internal sealed class ControlPlane
     /// <summary>Starts the control plane in the background.</summary>
     /// <param name="owner">The actor system of the member or spare, which provides the configuration and the log.</param>
     /// <param name="settings">The settings of the node.</param>
-    /// <param name="queries">The means of contacting data nodes.</param>
-    /// <param name="getMap">A thread-safe function that returns the newest map that the node knows.</param>
+    /// <param name="queries">The helper that sends requests to data nodes.</param>
+    /// <param name="getMap">A thread-safe function that returns the node's latest cluster map.</param>
     /// <param name="freeBytes">The free disk space that a spare advertises, or null.</param>
-    /// <param name="onSystemCreated">A callback that receives each control system before it joins.</param>
+    /// <param name="onSystemCreated">
+    /// A callback that receives each new control plane actor system before it joins the Akka cluster.
+    /// </param>
     public ControlPlane(
         ActorSystem owner,
         NodeSettings settings,
@@ -126,8 +129,8 @@ internal sealed class ControlPlane
         {
             _onSystemCreated?.Invoke(system.System);
             Publish(system);
-            // A system joins only once. If it tried a second Akka cluster, the first might keep it as a member that never
-            // responds.
+            // Each actor system makes only one join attempt. If it then tried another Akka cluster, the first cluster might keep
+            // it as a member that never responds.
             system.Join(await FindContactAsync(system, cancellationToken).ConfigureAwait(false));
             if (_settings.Join is null)
                 system.OfferSingleton(Props.Create(() => new SingletonActor(RunSingletonAsync)));
@@ -146,8 +149,8 @@ internal sealed class ControlPlane
     private Task RunSingletonAsync(CancellationToken cancellationToken) =>
         Task.WhenAll(RunBalancerAsync(cancellationToken), ScheduleCleanupAsync(cancellationToken));
 
-    // Requests a cleanup from one cell at a time, so that the cleanups do not compete. No response is awaited, so a failed cell
-    // does not delay the others.
+    // Asks the cells to delete their idle transaction commit slots, one cell at a time so that the cleanups do not compete. No
+    // response is awaited, so a failed cell does not delay the others.
     private async Task ScheduleCleanupAsync(CancellationToken cancellationToken)
     {
         await Task.Delay(FirstCleanupDelay * Interval, cancellationToken).ConfigureAwait(false);
@@ -216,8 +219,8 @@ internal sealed class ControlPlane
         return "it lost contact with the majority of the members";
     }
 
-    // Returns true if this node must give up its Akka cluster for another one. The cluster that contains the lowest-numbered
-    // member of cell 0 wins, so no node is queried while member 0 is reachable in this cluster.
+    // Returns true if the control plane has split into separate Akka clusters and this node is in the losing one. The cluster
+    // with the lowest-numbered member of cell 0 wins, so the check is skipped while member 0 is reachable in this cluster.
     private async Task<bool> IsSplitAsync(ControlSystem system, ControlPlaneStatus own, CancellationToken cancellationToken)
     {
         var map = _getMap();
@@ -231,7 +234,8 @@ internal sealed class ControlPlane
         );
     }
 
-    // Corrects the Spare flags from the cluster map, because a newly assigned spare advertises its old role until it notices.
+    // Publishes the status, taking each node's Spare flag from the cluster map. A node that was just assigned to a cell still
+    // advertises itself as a spare until it learns of the assignment.
     private ControlPlaneStatus Publish(ControlSystem system)
     {
         var status = system.GetStatus();

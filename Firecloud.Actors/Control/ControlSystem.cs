@@ -41,7 +41,7 @@ internal sealed class ControlSystem
             ((SleepingScheduler)System.Scheduler).SharedTimer = scheduler.SharedTimer;
     }
 
-    /// <summary>Gets the settings that are the same on all nodes, which include the allowlists.</summary>
+    /// <summary>Gets the Akka configuration that is identical on all nodes, including the allowlists.</summary>
     public static Config FixedConfig { get; } = ConfigurationFactory.FromResource<ControlSystem>("Firecloud.Actors.control.conf");
 
     public ActorSystem System { get; }
@@ -73,7 +73,7 @@ internal sealed class ControlSystem
     /// <summary>Returns true if this system's Akka cluster has a member with the given control address.</summary>
     public bool Contains(string address) => LiveMembers.Any(member => Format(member.Address) == address);
 
-    /// <summary>Returns the current status, without a decision of the balancer.</summary>
+    /// <summary>Returns the current control plane status, with the balancer decision left unset.</summary>
     public ControlPlaneStatus GetStatus()
     {
         var (members, unreachable) = (LiveMembers.ToArray(), _cluster.State.Unreachable);
@@ -102,7 +102,8 @@ internal sealed class ControlSystem
     {
         if (notifiesPeers && IsJoined)
         {
-            // Leaving would need the agreement of all nodes, whereas a node that downs itself only sends its gossip.
+            // Use Down instead of Leave, because a graceful leave needs the agreement of all nodes, whereas Down is only
+            // gossiped.
             _cluster.Down(_cluster.SelfAddress);
             await Task.Delay(200).ConfigureAwait(false);
         }
@@ -125,7 +126,7 @@ internal sealed class ControlSystem
             settings.Control.Zone is { } zone ? ZoneRole + zone : null,
             freeBytes is null ? null : $"{FreeBytesRole}{freeBytes}",
         ];
-        // Client secrets are not accepted.
+        // The control port accepts only the members' secret, not client secrets.
         var text = $$"""
             firecloud.security.secrets = {{Hocon.List(Secrets.GetEntries(node))}}
             firecloud.security.allow-insecure = {{(Secrets.AllowsInsecure(node) ? "on" : "off")}}

@@ -20,7 +20,8 @@ internal sealed class MemberControlPlane(ActorSystem system)
     public void OnConfigurationInstalled(NodeContext node)
     {
         _node = node;
-        // An embedded node opens a second port only in a cluster that has had a spare or a second cell.
+        // The control plane needs a second port, so start it only once the cluster has had a spare or a second cell. A nonzero ID
+        // in the cluster map indicates this.
         if (node.Configuration.Placement is { Map.ClusterId: not 0 })
             Start();
     }

@@ -28,7 +28,7 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
     public async Task<AdminReply?> ExecuteAsync(string node, object command, CancellationToken cancellationToken) =>
         await AskAsync(node, command, CommandTimeout, cancellationToken).ConfigureAwait(false) as AdminReply;
 
-    /// <summary>Returns the statuses of those of the given members that respond, in the same order.</summary>
+    /// <summary>Queries the given members and returns their statuses in order, omitting members that do not respond.</summary>
     public async Task<NodeStatus[]> GetStatusesAsync(
         ClusterMap map,
         IEnumerable<Member> members,
@@ -43,7 +43,7 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         return [.. replies.OfType<StatusReply>().Select(Parse).OfType<NodeStatus>().Where(status => IsOfCluster(status, map))];
     }
 
-    /// <summary>Asks a member to start a pass of its slot cleaner. The member sends no response.</summary>
+    /// <summary>Asks a member to delete idle transaction commit slots. The member sends no response.</summary>
     public void RequestCleanup(Member member) =>
         Resolve($"{member}", ActorNames.SlotCleaner)
             .Tell(new Frame(Codec.AnyCluster.Encode(new CleanupRequest())), ActorRefs.NoSender);

@@ -2,8 +2,8 @@ using Akka.Actor;
 
 namespace Firecloud.Actors.Control;
 
-/// <summary>The cluster singleton, which runs the balancer and the cleanup for as long as the actor exists.</summary>
-/// <param name="run">A function that runs both until its token is canceled.</param>
+/// <summary>The cluster singleton, which runs the balancer and schedules commit slot cleanups until the actor stops.</summary>
+/// <param name="run">A function that runs the singleton's work until its token is canceled.</param>
 internal sealed class SingletonActor(Func<CancellationToken, Task> run) : UntypedActor, IDisposable
 {
     private readonly CancellationTokenSource _stopping = new();

@@ -17,17 +17,17 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     private const string TransactionName = "Transaction";
     private const int MaxCommittedWrites = 16384;
 
-    // The writes whose transaction commit was logged in this interval, so that applying them is not logged again. Keys are stored
-    // as seeded hashes to bound the size of the set.
+    // The transaction writes that a commit's audit entry has already listed in this interval. They are not logged again when they
+    // are applied. Keys are stored as seeded hashes to bound the size of the set.
     private readonly HashSet<(string Principal, TransactionId Id, int KeyHash)> _committedWrites = [];
 
-    // The collections for which a write of a page was logged in this interval. Omitting all such writes would let a client that
-    // bypasses the library change a collection without an entry.
+    // The collections for which a B-tree page write was already logged in this interval. One page write per collection is logged,
+    // so that a client that bypasses the library cannot change a collection without an audit entry.
     private readonly HashSet<(string Principal, int KeyHash)> _pageWrites = [];
     private readonly AuditWriter _writer = new(log, "writes", time: null);
     private long _intervalEndMs;
 
-    /// <summary>Gets the output that the entries reach.</summary>
+    /// <summary>Gets the log writer that outputs the audit entries.</summary>
     public LogWriter Output { get; init; } = LogWriter.Output;
 
     /// <summary>
@@ -36,7 +36,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     /// </summary>
     public bool MustDiscard(RequestBatch batch) => Output.HasAuditBacklog && batch.Requests.Any(r => !r.Operation.IsRead);
 
-    /// <summary>Starts the next interval if it is due.</summary>
+    /// <summary>Starts a new interval for rate-limiting and deduplicating audit entries if the current one has elapsed.</summary>
     public void OnTick(long nowMs)
     {
         if (nowMs < _intervalEndMs)
@@ -47,11 +47,13 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         EndInterval();
     }
 
-    /// <summary>Writes one entry for each principal with the number of its refusals that were not logged.</summary>
+    /// <summary>Ends the rate-limit interval, and logs the number of suppressed refusals for each principal.</summary>
     public void EndInterval() => _writer.EndInterval();
 
-    /// <summary>Audits a request, unless it is a read or the reply makes the client send it again without any effect.</summary>
-    /// <param name="remote">The request. The request of a member is skipped, because that member has audited it.</param>
+    /// <summary>
+    /// Audits a finished write. Reads are skipped, as are attempts that had no effect and that the client will retry.
+    /// </summary>
+    /// <param name="remote">The request. It is skipped if it comes from another member, which has already audited it.</param>
     /// <param name="reply">The reply, or null if the request was forwarded to the shard owner.</param>
     public void OnRequestEnded(RemoteRequest remote, Reply? reply)
     {
@@ -78,8 +80,8 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             );
     }
 
-    // Returns the operation and the keys to log, or null for a step of a transaction that adds nothing to the entry of its
-    // commit.
+    // Returns the operation name and the keys to log, or null if the request needs no entry of its own. For example, a
+    // transaction's writes are already listed in the entry for its commit.
     private (string Name, Key[] Keys)? Describe(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
         var (key, operation) = (remote.Key, remote.Operation);
@@ -93,10 +95,11 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             return isLogged ? ($"Page.{operation.Kind}", [collection]) : null;
         }
         if (TransactionKeys.IsBackupList(key) && key.ShardHash != 0 && !isRefused)
-            return null; // A backup makes this change in every shard, so log it only once.
+            return null; // A backup registers itself in every shard, so log only the registration in shard 0.
         if (operation.Step is { } step && !isRefused)
         {
-            // Log a write that no logged commit covers, which a client can send by bypassing the library.
+            // Skip a transaction step that writes nothing, or whose write was already logged with the commit. Any other write is
+            // logged, because a client that bypasses the library can send one without a commit.
             if (!step.Writes || _committedWrites.Remove((principal, step.Id, key.GetHashCode())))
                 return null;
         }

@@ -267,7 +267,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.Proposer.OnResponse(response);
     }
 
-    // The sender of requests is identified on arrival, because its session may end while the frame waits in the queue.
+    // Handles a frame. The sender of a request is identified now, because its session may end while the frame is queued.
     private void OnFrame(Frame frame)
     {
         if (_otherCells.TryHandle(frame, Sender))
@@ -313,7 +313,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                     _meter.Record(report);
                 break;
             case ReplyBatch batch when HasSenderAddressOf(batch.From):
-                // A frame whose session has ended is treated as lost.
+                // If the sender's session has ended, the sender cannot be identified and the frame is dropped.
                 if (Caller.Identify(_node, Context.System, sender, frame) is { IsMember: true })
                     _coordinator.OnReplies(batch);
                 break;
@@ -406,8 +406,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.Operations = operations;
         if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.UnfinishedCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
-        // Report the active users to the other members only if large values exist, because only those values are paced.
-        // The local check is sufficient, because every member stores every value.
+        // The other members need this node's active users only to throttle requests for large values, so skip the report if no
+        // large value exists. Checking the local store is sufficient, because every member stores every value.
         if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
             SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < AnnounceIntervalMs)

@@ -20,7 +20,7 @@ namespace Firecloud.Actors.Coordinator;
 /// </param>
 internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
 {
-    // A tiny frame still takes memory and time, so a flood of them must not be almost free.
+    // The minimum number of bytes charged per frame, because even a tiny frame takes memory and processing time.
     private const int MinFrameCost = 256;
 
     private readonly FairQueue<(Frame Frame, IActorRef Sender, Caller Caller)> _frames = new();

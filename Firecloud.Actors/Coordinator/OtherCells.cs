@@ -11,8 +11,8 @@ using Firecloud.Transport.Remoting;
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Connects the <see cref="CellLinks"/> of a node's gateway to the transport. This class runs inside
-/// <see cref="CoordinatorActor"/>, which only peers with the members' secret can send responses to.
+/// Connects the gateway's links to other cells (<see cref="CellLinks"/>) to the transport. This class runs inside
+/// <see cref="CoordinatorActor"/>, so it receives responses only from peers that have the members' secret.
 /// </summary>
 internal sealed class OtherCells
 {
@@ -20,7 +20,7 @@ internal sealed class OtherCells
     private readonly IActorRef _self;
     private readonly RemoteActors _nodes;
 
-    // Every cell has its own cluster ID and member count, so the frames between cells carry no cluster ID and allow any member.
+    // The codec for frames between cells. It checks neither the cluster ID nor the member count, because both differ by cell.
     private readonly Codec _codec;
 
     public OtherCells(ActorSystem system, IActorRef self, Gateway gateway, NodeContext node)
@@ -33,7 +33,9 @@ internal sealed class OtherCells
 
     public CellLinks Links { get; }
 
-    /// <summary>Returns true for the response to a periodic heartbeat, which must not keep the node from becoming idle.</summary>
+    /// <summary>
+    /// Returns true if the message is a heartbeat response, which does not count as activity for idle detection.
+    /// </summary>
     public static bool IsHeartbeat(object message) =>
         message is Frame frame && Codec.PeekKind(frame.Bytes.Span) == MessageKind.ConfigurationReply;
 
@@ -64,7 +66,7 @@ internal sealed class OtherCells
         return Links.TryHandle(from, message);
     }
 
-    /// <summary>Handles a message if it is an event of the transport, and returns false otherwise.</summary>
+    /// <summary>Handles a peer event from the transport. Returns false for any other message.</summary>
     public bool TryHandlePeerEvent(object message)
     {
         if (message is PeerReachable up)

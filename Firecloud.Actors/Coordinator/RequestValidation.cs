@@ -8,7 +8,7 @@ namespace Firecloud.Actors.Coordinator;
 /// <summary>Checks requests against the size limits and the rights of their sender.</summary>
 internal static class RequestValidation
 {
-    /// <summary>Returns a batch in which each invalid or forbidden request has its validation error.</summary>
+    /// <summary>Returns the batch with a validation error attached to each invalid or forbidden request.</summary>
     public static RequestBatch MarkInvalid(RequestBatch batch, Caller caller, SizeLimits limits)
     {
         return batch.Requests.Any(r => (caller.GetDenial(r) ?? Validate(r.Key, r.Operation, limits, caller.IsMember)) is not null)

@@ -7,7 +7,9 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Actors.Master;
 
-/// <summary>An admin command with its origin. The master actor accepts commands only in this form, so all are audited.</summary>
+/// <summary>
+/// An admin command together with its sender. The master actor accepts only this wrapper, so that every command is audited.
+/// </summary>
 /// <param name="Command">A <see cref="MemberRequest"/> or an <see cref="AdminRequest"/>.</param>
 /// <param name="User">The name of the principal that sent the command.</param>
 /// <param name="ClientAddress">The address of the client.</param>
@@ -25,7 +27,7 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
     public AdminReply OnDenied(IssuedCommand command, AdminReply reply) =>
         kind != AuditKind.Off && _writer.AdmitRefusal(command.User, command.ClientAddress) ? OnEnded(command, reply) : reply;
 
-    /// <summary>Records that a command starts. This entry remains if the node stops before the outcome is known.</summary>
+    /// <summary>Logs the start of a command, so that it is audited even if the node stops before the outcome is known.</summary>
     public void OnStarted(IssuedCommand command) => Write(command, "started");
 
     /// <summary>Records the outcome of a command, and returns the reply.</summary>

@@ -12,7 +12,10 @@ internal sealed class CellHealthLog(ILoggingAdapter log)
     private readonly Dictionary<int, (string? Seen, string? Logged)> _problems = [];
     private long _nextCheckMs = long.MinValue;
 
-    /// <summary>Checks the cells if a check is due. A state must last for two checks, so that a failover is not logged.</summary>
+    /// <summary>
+    /// Checks the health of all cells if a check is due. A change is logged only if two consecutive checks observe it, so that a
+    /// brief failover is not reported.
+    /// </summary>
     public void OnTick(long nowMs, Func<ScaleOutStatus> getStatus)
     {
         if (nowMs < _nextCheckMs)

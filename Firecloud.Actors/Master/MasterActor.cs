@@ -133,7 +133,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnIngestAck(ack);
                 break;
             case ConfigurationRequest:
-                // Every client may read the configuration, because it must connect before it can receive a refusal.
+                // Even a client without rights may read the configuration. It could not otherwise connect and receive a
+                // permission error.
                 var rights = Caller.Identify(_node, Context.System, Sender, frame)?.Rights ?? ClientRights.Unrestricted;
                 var isReady = _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp;
                 var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);

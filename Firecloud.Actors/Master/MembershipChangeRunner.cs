@@ -47,10 +47,14 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     /// <summary>Gets a value indicating whether the hosting actor must tick frequently.</summary>
     public bool IsBusy => LatestRecord.HasUnfinishedWork || Maps.IsBusy;
 
-    /// <summary>Gets the completed fraction of this node's re-replication or move, or null if it runs neither.</summary>
+    /// <summary>
+    /// Gets the progress, from 0 to 1, of the re-replication or shard move that this node runs, or null if there is none.
+    /// </summary>
     public double? CopyProgress => _reconfigurator.ReReplication?.Progress;
 
-    /// <summary>Gets the copied fraction of the shards that the cell is exporting, or null if this node copies none.</summary>
+    /// <summary>
+    /// Gets the progress, from 0 to 1, of copying shards to another cell, or null if this node is not copying any.
+    /// </summary>
     public double? ExportProgress => LatestRecord.Configuration.Placement.IsExporting ? CopyProgress : null;
 
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
@@ -93,7 +97,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         SendPending();
     }
 
-    /// <summary>Handles a page that a member returned for re-replication.</summary>
+    /// <summary>Handles a page of records that a member returned for re-replication.</summary>
     public void OnPage(RangePage page)
     {
         _reconfigurator.OnPage(page);
@@ -132,7 +136,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
 
     /// <summary>Executes a command that changes the cluster map.</summary>
     /// <param name="request">The command to execute.</param>
-    /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>
+    /// <param name="declaring">The members that have <c>firecloud.cluster-id</c> set to this cluster's ID.</param>
     /// <param name="onReply">A callback that receives the reply to the command.</param>
     public void Execute(CellRequest request, MemberSet declaring, Action<AdminReply> onReply) =>
         Execute(
@@ -148,7 +152,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
             onReply
         );
 
-    /// <summary>Handles the map that a member of another cell has sent.</summary>
+    /// <summary>Handles a cluster map received from a member of another cell.</summary>
     public void OnMapUpdate(MapUpdate update, IActorRef sender)
     {
         Maps.OnUpdate(update, response => sender.Tell(_node.EncodeWithoutClusterId(response), self));

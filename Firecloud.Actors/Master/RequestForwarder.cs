@@ -18,7 +18,7 @@ namespace Firecloud.Actors.Master;
 /// <param name="system">The node's actor system.</param>
 internal sealed class RequestForwarder(ExtendedActorSystem system)
 {
-    private const int MaxWaitersPerClient = 64; // For each status request, so that one client does not displace the others.
+    private const int MaxWaitersPerClient = 64; // Applies per shared status request, so one client cannot crowd out others.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan SnapshotTimeout = TimeSpan.FromSeconds(10);
 
@@ -64,7 +64,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return RemoteActors.AskAsync(target, Codec.AnyCluster.Encode(message), frame => frame.ToArray(), timeout);
         }
 
-        // The member returns the status that this node may see, which can be more than the caller may see.
+        // The member returns the full status to this node, so remove the parts that the original caller may not see.
         Frame Restrict(Frame response) =>
             node.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
                 ? node.Encode(new StatusReply(StatusFilter.Restrict(parsed, caller.Principal).ToJson()))

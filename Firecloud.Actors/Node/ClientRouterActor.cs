@@ -25,7 +25,7 @@ internal sealed class ClientRouterActor(
     private readonly DenialAudit _denials = new(Context.System);
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
 
-    // The callback bypasses the mailbox, which a flood of dropped messages could otherwise fill.
+    // Log denied messages directly in the callback. Sending them to this actor would let a flood of them fill its mailbox.
     protected override void PreStart() => _peers.OnClientDenied = client => _denials.LogDropped(node, client);
 
     protected override void OnReceive(object message)

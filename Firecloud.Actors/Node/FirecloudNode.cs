@@ -100,7 +100,7 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the settings of the node.</summary>
     internal NodeSettings Settings => _context.Settings;
 
-    /// <summary>Gets the reloader, with which each component that holds credentials registers.</summary>
+    /// <summary>Gets the settings reloader. Components register with it to receive changed credentials.</summary>
     internal SettingsReloader Reloader { get; }
 
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
@@ -152,8 +152,10 @@ public sealed class FirecloudNode : IExtension, IStore
     public static FirecloudNode Start(ActorSystem system) => system.WithExtension<FirecloudNode, Provider>();
 
     /// <summary>Validates a new value of <c>firecloud.cluster-id</c>, and returns an action that applies it.</summary>
-    /// <param name="declared">The new value, or 0.</param>
-    /// <param name="isAssigned">True for a former spare, whose assignment may provide the value instead of its files.</param>
+    /// <param name="declared">The new cluster ID, or 0 if the setting is empty.</param>
+    /// <param name="isAssigned">
+    /// True if the node started as a spare. Its cluster ID may then come from its cell assignment instead of its settings.
+    /// </param>
     internal Action PrepareClusterId(ulong declared, bool isAssigned = false)
     {
         if (Configuration.Placement.Cell != 0 || (isAssigned && declared == 0))
@@ -167,10 +169,11 @@ public sealed class FirecloudNode : IExtension, IStore
     internal static FirecloudNode StartWithHooks(ActorSystem system, INodeTestHooks hooks) =>
         (FirecloudNode)system.RegisterExtension(new Provider { Hooks = hooks });
 
-    /// <summary>Starts the data node of a spare that a cell has taken.</summary>
+    /// <summary>Starts the data node of a spare that has been assigned to a cell.</summary>
     /// <param name="system">The actor system.</param>
     /// <param name="tryRelease">
-    /// A function that receives the map if the node is removed from its cell. If it returns true, the caller stops the node.
+    /// A function that is called with the cluster map when the node is removed from its cell. It returns true if the caller will
+    /// stop the node.
     /// </param>
     internal static FirecloudNode StartAssigned(ActorSystem system, Func<ClusterMap, bool> tryRelease) =>
         (FirecloudNode)system.RegisterExtension(new Provider { TryRelease = tryRelease });
@@ -238,7 +241,7 @@ public sealed class FirecloudNode : IExtension, IStore
     }
 
     /// <summary>Applies the users, client secrets and TLS files of a new configuration to the node and its servers.</summary>
-    /// <remarks>The node reloads the files that its configuration names by itself when their content changes.</remarks>
+    /// <remarks>Files that the configuration refers to are reloaded automatically when their content changes.</remarks>
     /// <param name="user">The user's complete configuration, as for <see cref="SystemConfig"/>.</param>
     /// <exception cref="ConfigurationException">The configuration is invalid. The previous credentials remain.</exception>
     public void ReloadCredentials(Config user)
@@ -264,10 +267,10 @@ public sealed class FirecloudNode : IExtension, IStore
         return (await _supervisor.Ask<AdminReply>(command, timeout)).Message;
     }
 
-    /// <summary>Adds a client request that a server executed as several internal requests to the request metrics.</summary>
+    /// <summary>Updates the request metrics for one client request that was executed as several internal requests.</summary>
     internal void Report(CompletedRequest request) => _coordinator.Tell(new RequestReport([request]), ActorRefs.NoSender);
 
-    /// <summary>Adds several such requests to the request metrics.</summary>
+    /// <summary>Adds a batch of completed client requests to the request metrics.</summary>
     internal void Report(RequestReport report) => _coordinator.Tell(report, ActorRefs.NoSender);
 
     /// <summary>Executes a membership command and returns the reply.</summary>
@@ -292,7 +295,7 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <param name="request">The request, which the node validates.</param>
     /// <param name="user">The user for whom the keys are read.</param>
     /// <param name="cancellationToken">A token that ends the wait for the response.</param>
-    /// <param name="flow">The flow to which the read is charged, or null for a new flow of the user.</param>
+    /// <param name="flow">The fair-queuing flow to charge for the read, or null to create one for the user.</param>
     internal Task<RangeResponse> ReadRangeAsync(
         RangeRequest request,
         Principal user,
@@ -310,13 +313,15 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Sends published messages to the other members. The caller delivers them to the local subscribers.</summary>
     internal void Publish(Publication publication) => _context.Peers[_context.Self].PubSub.Tell(publication, ActorRefs.NoSender);
 
-    /// <summary>Sets the receiver of the messages that are published at other members. Null discards them.</summary>
+    /// <summary>Sets the callback that receives pub/sub messages from other members. If it is null, they are discarded.</summary>
     internal void SetSubscribers(MessageDelivery? subscribers) => _context.Subscribers = subscribers;
 
-    /// <summary>Sets the function that reports the local subscriptions to other members. Null reports none.</summary>
+    /// <summary>
+    /// Sets the function that lists this node's pub/sub subscriptions for other members. If it is null, none are reported.
+    /// </summary>
     internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionPage>? report) => _context.Subscriptions = report;
 
-    /// <summary>Queries the subscriptions at the other members of all cells.</summary>
+    /// <summary>Queries all other members, in every cell, for their pub/sub subscriptions.</summary>
     internal Task<List<SubscriptionPage>> SurveyAsync(SubscriptionSurvey survey, CancellationToken cancellationToken)
     {
         _context.Peers[_context.Self].PubSub.Tell(survey, ActorRefs.NoSender);

@@ -13,8 +13,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Runs a <see cref="PageCollector"/> for the keys for which the local store has counted garbage. See "Garbage collection" in
-/// docs/internals/collections.md.
+/// Garbage-collects the unreferenced B-tree pages of large collections, by running a <see cref="PageCollector"/> for each key
+/// that has such pages in the local store. See "Garbage collection" in docs/internals/collections.md.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="replica">The node's replica actor.</param>
@@ -29,18 +29,19 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // The pause between scans grows by 1 ms per this many keys read, which limits the load on the replica.
     private const int KeysPerMsOfRest = 10;
 
-    // The minimum page quota of one collector, and the total for one scan. They bound memory and allow at most 4,096 collectors.
+    // The minimum number of B-tree pages that one collector may list, and the budget that all collectors of a scan share.
+    // Together, these limits bound memory usage and allow at most 4,096 collectors per scan.
     private const int MinListedPages = 128;
     private const int MaxListedPagesPerScan = 8 * PageCollector.MaxListedPages;
 
-    // Writers slow down while the running collectors have this many more garbage pages than live pages.
+    // Writes are throttled while, in the keys being collected, garbage pages outnumber live pages by more than this number.
     private const int MaxExcessPages = 32_768;
 
-    // Like MaxExcessPages, but for garbage that must be kept until a backup ends. It is higher, so that a short backup delays no
-    // write.
+    // The write throttling threshold for excess garbage pages that must be kept until a backup ends. It is higher than
+    // MaxExcessPages, so that a short backup does not delay writes.
     private const int MaxRetainedPages = 4 * MaxExcessPages;
 
-    // The reads for one key cost about as much as deleting this many pages.
+    // The fixed cost of garbage-collecting one key, expressed as an equivalent number of page deletions.
     private const int PagesPerKey = 16;
 
     private readonly IActorRef _self = Context.Self;
@@ -53,7 +54,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private readonly Limiter _largePhases = new(4);
     private readonly HashSet<Key> _running = [];
 
-    // The keys whose last collector has deleted nothing. Only the next full scan retries them.
+    // The keys whose last garbage collection deleted no pages. They are skipped until the next full scan.
     private readonly HashSet<Key> _deferred = [];
 
     // The highest record version seen in each shard. Versions only increase, so a key at or below the value from the previous
@@ -68,8 +69,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private long? _postponedSinceMs;
     private bool _hasPostponedSinceFullScan;
 
-    // The shard whose backup last postponed garbage collection, or null after that backup. The age of the postponed work is
-    // then no longer reported, but it is kept in case the next backup starts before the work is done.
+    // The shard in which a running backup last postponed garbage collection, or null once that backup has ended. The postponement
+    // metric then reports 0, but its start time is kept in case another backup starts before the work is done.
     private int? _backupShard;
     private bool _hasBackupEnded;
 
@@ -176,7 +177,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     }
 
     // Selects the shards whose garbage this node collects: those for which it is the preferred owner, either among all responsive
-    // members or among those with free space. A full member stores no new pages and would miss them.
+    // members or among those with free space. A member with a full disk stores no new pages, so it cannot find all garbage.
     private Predicate<int> GetShardFilter()
     {
         var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);
@@ -197,7 +198,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
         if (!isDue || _deferred.Contains(found.Key))
             return;
-        // A shard that is being imported must wait too. Its pages arrive before their roots, so its garbage counts are wrong.
+        // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
+        // roots, so live pages are temporarily counted as garbage.
         if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
             Postpone(found.HasBackup ? shard : null);
         else if (_running.Add(found.Key))
@@ -296,7 +298,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         public long ExcessPages => Garbage > Live ? Garbage - Live + PagesPerKey : 0;
     }
 
-    /// <summary>A repeated pass over the keys that have a minimum number of garbage pages.</summary>
+    /// <summary>A periodic scan for keys that have at least a given number of garbage pages.</summary>
     private sealed class Scan(int minGarbage, int intervalMs)
     {
         public int MinGarbage => minGarbage;
@@ -316,7 +318,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
         public int ListedPages { get; set; }
 
-        // The excess garbage that backups retain, in the current pass and in the last complete one.
+        // The number of excess garbage pages that cannot be deleted until a backup ends, as counted by the current scan.
+        // LastRetainedPages holds the count from the previous scan.
         public long RetainedPages { get; set; }
 
         public long LastRetainedPages { get; set; }
@@ -343,8 +346,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     }
 
     /// <summary>
-    /// Limits the number of concurrent collector steps. The oldest collector goes first, so that few collectors keep a
-    /// collection's root in memory.
+    /// Limits the number of concurrent garbage collection steps. The oldest collector has priority, so that only a few collectors
+    /// hold a B-tree root in memory at a time.
     /// </summary>
     private sealed class Limiter(int maxInFlight)
     {

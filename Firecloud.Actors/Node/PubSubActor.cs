@@ -119,7 +119,8 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _router.SetConfiguration(_node.Configuration);
         if (!_node.Configuration.Placement.HasOtherCells)
             return;
-        // Subscribing is enough to track the other cells' reachability, because the coordinator keeps their sessions open.
+        // Track the reachability of other cells through transport events. No heartbeats are needed here, because the coordinator
+        // keeps the sessions to those cells open.
         foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
             Context.System.EventStream.Subscribe(Self, type);
         UpdateLinkStates(now);
@@ -150,7 +151,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _isTicking = true;
     }
 
-    // A new member is ignored until this node has installed the configuration that contains it. The member retransmits.
+    // Frames from a new member are dropped until this node's configuration includes it. That member will retransmit them.
     private void OnFrame(Frame frame, long now)
     {
         if (

@@ -14,13 +14,13 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>A range read from a server in the node's own process.</summary>
+/// <summary>A range read request from a protocol server, such as RESP or HTTP, in the node's own process.</summary>
 /// <param name="Request">The request to execute.</param>
 /// <param name="Scope">The keys that the user may read.</param>
-/// <param name="Flow">The flow to which the read is charged.</param>
+/// <param name="Flow">The fair-queuing flow to charge for the read.</param>
 internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, Flow Flow)
 {
-    /// <summary>Gets a value indicating whether only the keys that the local cell stores are listed.</summary>
+    /// <summary>Gets a value indicating whether the read is restricted to keys stored in the local cell.</summary>
     public bool IsCellOnly { get; init; }
 
     public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);

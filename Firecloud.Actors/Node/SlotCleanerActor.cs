@@ -13,16 +13,16 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. The control plane starts each
-/// pass, and a local timer does so if the control plane sends no requests. Only the first responsive member does this work, but
-/// it is harmless if several members do.
+/// Deletes the local cell's idle commit slots (keys that record transaction outcomes) by using <see cref="SlotCleaner"/>. The
+/// control plane triggers each cleanup pass, with a local timer as a fallback. Only the lowest-numbered responsive member does
+/// this work, but it is harmless if several members do.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="ranges">The node's range actor.</param>
 /// <param name="coordinator">The node's coordinator actor.</param>
 internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActorRef coordinator) : UntypedActor, IWithTimers
 {
-    /// <summary>The maximum number of slots that are deleted at the same time.</summary>
+    /// <summary>The maximum number of transaction commit slots to delete concurrently.</summary>
     public const int MaxConcurrentSlots = 64;
 
     private const int PageSize = 1024;
@@ -30,8 +30,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
 
     private readonly Flow _flow = new("(slot cleaner)");
 
-    // The highest slot version of each shard that a pass has listed. The versions of a shard only increase, so a slot that is not
-    // above this version has not changed since that pass. The memory usage is therefore independent of the number of slots.
+    // The highest commit slot version seen in each shard by any cleanup pass. Versions only increase, so a slot at or below this
+    // version has not changed since that pass. Idle slots are thus detected without keeping state for each slot.
     private readonly RecordVersion[] _highestListed = new RecordVersion[node.Configuration.Shards];
     private bool _isResponsible;
     private bool _isRunning;
@@ -56,8 +56,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
             case Frame frame when node.TryDecode(frame, out var request) && request is CleanupRequest:
                 _fallbackDelay = 2 * SlotCleaner.Interval;
                 ScheduleNextPass();
-                // Ignore a request that closely follows the last pass, because slots in use would look idle. This can happen when
-                // the control plane's singleton moves to another node.
+                // Ignore a cleanup request that arrives soon after the last pass, as can happen when the control plane's
+                // singleton moves. Commit slots that are in use might not have changed yet, and would look idle.
                 if (node.Time.MonotonicMs() >= _earliestRequestMs && TryStartPass())
                     node.Counters.CleanupsScheduled++;
                 break;
@@ -95,8 +95,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         return true;
     }
 
-    // The slots are counted first, because listing them is much faster than deleting them. A slot that could not be deleted stays
-    // until the next pass.
+    // Counts the idle commit slots for the backlog metric, and then deletes them, which takes much longer. Failed deletions are
+    // retried in the next pass.
     private async Task RunPassAsync()
     {
         RecordVersion[] idleUpTo = [.. _highestListed];
@@ -153,7 +153,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
             ];
             coordinator.Tell(calls, ActorRefs.NoSender);
             phase.Results = await Task.WhenAll(calls.Select(call => call.Task)).ConfigureAwait(false);
-            // The last phase accesses the slot itself only if it deletes the slot or finds that the slot has changed.
+            // If the last phase succeeded and targeted the commit slot's own key, the slot was deleted or is no longer idle.
             isGone = phase.IsDone && phase.Requests is [var only] && only.Key == slot.Key;
         }
         return isGone;

@@ -128,8 +128,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     }
 
     // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
-    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads.
-    // A flush reads a range page only after a page request, which has already moved the actor off the sender's thread.
+    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads. A flush can also
+    // execute a queued range read, but that read's request has already moved the actor off the sender's thread.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {
@@ -161,7 +161,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case Flush or FlushWithBulkStep:
                 _isFlushScheduled = false;
                 OnFlush(mayRunBulkStep: message is FlushWithBulkStep);
-                break; // Further page requests may need another flush.
+                break; // Range reads that are still queued may need another flush.
             case SyncCompleted synced:
                 OnSynced(synced);
                 break;
@@ -239,7 +239,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level != AccessLevel.Admin)
             return false;
         var backup = Sender;
-        // Check the cluster ID, because another cluster's backup may contact this address if one of its members had it.
+        // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
         if (request.ClusterId == _node.Configuration.GetClusterId(_node.ClusterId))
             _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), Respond);
         else

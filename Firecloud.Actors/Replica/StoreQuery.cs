@@ -3,9 +3,9 @@ using Firecloud.Storage;
 
 namespace Firecloud.Actors.Replica;
 
-/// <summary>A short read of the local store, which only the replica actor may access.</summary>
+/// <summary>Asks the replica actor to run a short read on the local store, which no other actor may access.</summary>
 /// <param name="Read">Reads the store on the replica's thread.</param>
-/// <param name="IsBulk">True if the read is charged to the replica's <see cref="Pacer"/>.</param>
+/// <param name="IsBulk">True if the read is background work that the replica's <see cref="Pacer"/> throttles.</param>
 /// <param name="Completed">Receives the time to wait before the next read, or null if the store has failed.</param>
 internal sealed record StoreQuery(Action<IOpenStore> Read, bool IsBulk, Action<TimeSpan?> Completed)
 {

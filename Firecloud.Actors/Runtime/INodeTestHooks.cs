@@ -18,12 +18,14 @@ internal interface INodeTestHooks
     /// <param name="openConfiguredStore">A function that opens the store that the node's settings specify.</param>
     IOpenStore OpenStore(Func<IOpenStore> openConfiguredStore);
 
-    /// <summary>Returns the requests of a remote client that the node should execute.</summary>
+    /// <summary>Filters a remote client's batch, and returns the requests that the node should execute.</summary>
     /// <param name="batch">The requests that the client has sent.</param>
     /// <param name="replies">The replies that the node should send for all other requests of the batch.</param>
     RequestBatch FilterRequests(RequestBatch batch, out IReadOnlyList<Reply> replies);
 
-    /// <summary>Returns the request to execute instead of a local one, or null if this method has completed it.</summary>
+    /// <summary>
+    /// Intercepts an in-process request. Returns the request to execute, or null if the hook has already completed it.
+    /// </summary>
     PendingRequest? FilterLocalRequest(PendingRequest request);
 
     /// <summary>Returns the refusal for a client's range read, or null if the node should execute the read.</summary>

@@ -26,7 +26,7 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     /// <summary>Gets the member's range actor, which reads ranges of keys for clients.</summary>
     public IActorRef Ranges { get; init; } = ActorRefs.Nobody;
 
-    /// <summary>Gets the member's actor that exchanges published messages.</summary>
+    /// <summary>Gets the member's pub/sub actor, which exchanges published messages with other members.</summary>
     public IActorRef PubSub { get; init; } = ActorRefs.Nobody;
 
     /// <summary>The placeholder for an unused position in the member list.</summary>
@@ -59,16 +59,16 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     /// <summary>True until the node has completed its warm-up requests.</summary>
     public volatile bool IsWarmingUp;
 
-    /// <summary>The receiver of the messages that are published at other members, or null if there is none.</summary>
+    /// <summary>The callback that receives pub/sub messages from other members, or null if there is none.</summary>
     public volatile MessageDelivery? Subscribers;
 
-    /// <summary>The source of the local subscriptions, or null if there is none.</summary>
+    /// <summary>A function that lists this node's pub/sub subscriptions, or null if there is none.</summary>
     public volatile Func<SubscriptionQuery, SubscriptionPage>? Subscriptions;
 
     /// <summary>The latest view of the other cells, or null until the coordinator has started.</summary>
     public volatile CellView? OtherCells;
 
-    /// <summary>The source of the control plane's status, or null if the node does not run the control plane.</summary>
+    /// <summary>A function that returns the control plane status, or null if the node does not run the control plane.</summary>
     public volatile Func<ControlPlaneStatus?>? GetControlPlaneStatus;
 
     public NodeCounters Counters { get; } = new();
@@ -172,13 +172,15 @@ internal sealed class NodeContext
 
     public NodeCounters Counters => _shared.Counters;
 
-    /// <summary>Gets the sizes of the large values in the local store, which determine the cost of requests.</summary>
+    /// <summary>
+    /// Gets the sizes of the large values in the local store, which are used to estimate request costs for throttling.
+    /// </summary>
     public LargeValueSizes LargeValues => _shared.LargeValues;
 
     /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
     public INodeTestHooks? TestHooks { get; init; }
 
-    /// <summary>Gets the reloader of the credentials, or null if the actors run without a node.</summary>
+    /// <summary>Gets the credential reloader, or null if the actors are not hosted by a <c>FirecloudNode</c>.</summary>
     public SettingsReloader? Reloader { get; init; }
 
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
@@ -200,7 +202,9 @@ internal sealed class NodeContext
     /// </summary>
     public bool IsMemberAddress(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
 
-    /// <summary>Returns true if the cluster map lists the address as a member of any cell. This authenticates nothing.</summary>
+    /// <summary>
+    /// Returns true if the cluster map lists the address as a member of any cell. This does not authenticate a sender.
+    /// </summary>
     public bool IsCellAddress(Address address) =>
         Configuration.Placement.HasOtherCells
         && address.HasGlobalScope
@@ -241,14 +245,19 @@ internal sealed class NodeContext
         set => _shared.IsWarmingUp = value;
     }
 
-    /// <summary>Gets or sets the receiver of the messages that are published at other members. Null discards them.</summary>
+    /// <summary>
+    /// Gets or sets the callback that receives pub/sub messages from other members. If it is null, they are discarded.
+    /// </summary>
     public MessageDelivery? Subscribers
     {
         get => _shared.Subscribers;
         set => _shared.Subscribers = value;
     }
 
-    /// <summary>Gets or sets the function that reports the local subscriptions to other members. Null reports none.</summary>
+    /// <summary>
+    /// Gets or sets the function that lists this node's pub/sub subscriptions for other members. If it is null, none are
+    /// reported.
+    /// </summary>
     public Func<SubscriptionQuery, SubscriptionPage>? Subscriptions
     {
         get => _shared.Subscriptions;

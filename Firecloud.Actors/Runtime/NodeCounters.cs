@@ -14,10 +14,10 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of frames that were dropped because they were malformed or unexpected.</summary>
     public long BadFrames => Interlocked.Read(ref _badFrames);
 
-    /// <summary>Gets the number of passes of the slot cleaner that the control plane has started.</summary>
+    /// <summary>Gets the number of commit slot cleanup passes that the control plane has triggered.</summary>
     public long CleanupsScheduled { get; internal set; }
 
-    /// <summary>Gets the number of passes that the slot cleaner has started without the control plane.</summary>
+    /// <summary>Gets the number of commit slot cleanup passes that the local fallback timer has triggered.</summary>
     public long CleanupFallbacks { get; internal set; }
 
     /// <summary>Gets the number of request batches sent to other members' replicas, counted once per recipient.</summary>
@@ -54,10 +54,10 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of records in the local replica, including tombstones.</summary>
     public long Records { get; internal set; }
 
-    /// <summary>Gets the number of <see cref="Records"/> other than the pages of trees.</summary>
+    /// <summary>Gets the number of <see cref="Records"/>, excluding the B-tree pages of large collections.</summary>
     public long Keys { get; internal set; }
 
-    /// <summary>Gets the number of keys of users that have a value in the local replica.</summary>
+    /// <summary>Gets the number of user (non-reserved) keys that have a value in the local replica.</summary>
     public long UserKeys { get; internal set; }
 
     /// <summary>Gets the number of <see cref="UserKeys"/> that have an expiration time.</summary>
@@ -69,37 +69,39 @@ internal sealed class NodeCounters
     /// <summary>Gets the estimated number of records that recovery or anti-entropy still has to copy to this replica.</summary>
     public long RecordsBehind { get; internal set; }
 
-    /// <summary>Gets the completed share, from 0 to 1, of the running recovery or repair pass, or NaN if none runs.</summary>
+    /// <summary>Gets the progress, from 0 to 1, of the current recovery or repair pass, or NaN if none is running.</summary>
     public double StreamProgress { get; internal set; } = double.NaN;
 
-    /// <summary>Gets the time for which the oldest expired record in the local replica has awaited its deletion.</summary>
+    /// <summary>Gets how long the local replica's oldest expired record has been awaiting deletion, in milliseconds.</summary>
     public long ExpirationLagMs { get; internal set; }
 
     /// <summary>Gets the number of tombstones in the local replica.</summary>
     public long Tombstones { get; internal set; }
 
-    /// <summary>Gets the number of idle commit slots that the slot cleaner has found but not yet deleted.</summary>
+    /// <summary>Gets the number of idle transaction commit slots that have been found but not yet deleted.</summary>
     public long StaleCommitSlots { get; internal set; }
 
-    /// <summary>Gets the number of pages in the local replica that no root refers to.</summary>
+    /// <summary>Gets the number of B-tree pages in the local replica that are no longer reachable from a root.</summary>
     public long GarbagePages { get; internal set; }
 
-    /// <summary>Gets the time for which this node has had to postpone the garbage collection of some key.</summary>
+    /// <summary>Gets how long this node has been postponing B-tree page garbage collection, in milliseconds.</summary>
     public long GarbagePostponedMs { get; internal set; }
 
-    /// <summary>Gets a value indicating whether the writers of pages must slow down.</summary>
+    /// <summary>
+    /// Gets a value indicating whether garbage collection is so far behind that B-tree page writes must be throttled.
+    /// </summary>
     public bool IsPageCollectorBehind { get; internal set; }
 
-    /// <summary>Gets the number of pages that the local coordinator has written.</summary>
+    /// <summary>Gets the number of B-tree pages that the local coordinator has written.</summary>
     public long PagesWritten { get; internal set; }
 
-    /// <summary>Gets the number of pages that the local coordinator has deleted.</summary>
+    /// <summary>Gets the number of B-tree pages that the local coordinator has deleted.</summary>
     public long PagesDeleted { get; internal set; }
 
     /// <summary>Gets the number of writes that were delayed because background work had fallen behind.</summary>
     public long ThrottledWrites { get; internal set; }
 
-    /// <summary>Gets the number of records of moved shards that the local replica still has to erase.</summary>
+    /// <summary>Gets the number of local records that await erasure because their shards have moved to another cell.</summary>
     public long RecordsToErase { get; internal set; }
 
     /// <summary>Gets the number of records that the local replica has received through anti-entropy or read repair.</summary>
@@ -121,7 +123,7 @@ internal sealed class NodeCounters
     /// </summary>
     public IReadOnlyList<OperationStatus> Operations { get; internal set; } = [];
 
-    /// <summary>Gets the counts of the transaction events in the shards that the local coordinator has owned.</summary>
+    /// <summary>Gets the transaction event counters that the local coordinator has recorded as a shard owner.</summary>
     public TransactionCounters Transactions { get; internal set; } = new();
 
     /// <summary>Gets the number of messages that this node's clients have published.</summary>
@@ -131,11 +133,12 @@ internal sealed class NodeCounters
     public long MessagesDelivered { get; internal set; }
 
     /// <summary>
-    /// Gets the number of published messages that were discarded before a member acknowledged them, per member.
+    /// Gets the number of pub/sub messages that were discarded before the receiving member acknowledged them. A message counts
+    /// once for each such member.
     /// </summary>
     public long MessagesDropped { get; internal set; }
 
-    /// <summary>Gets the number of subscriptions of this node's clients to channels and patterns.</summary>
+    /// <summary>Gets the number of channel and pattern subscriptions that this node's clients hold.</summary>
     public long Subscriptions { get; internal set; }
 
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>

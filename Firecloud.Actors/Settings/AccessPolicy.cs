@@ -49,7 +49,7 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client has not authenticated as a user.</summary>
     public bool IsAnonymous { get; init; }
 
-    /// <summary>True if the client may run Lua scripts, whose commands have the client's other rights.</summary>
+    /// <summary>True if the client may run Lua scripts. A script's commands run with the client's own rights.</summary>
     public bool MayRunScripts { get; init; } = true;
 
     /// <inheritdoc cref="UserSettings.IsUnordered"/>
@@ -58,7 +58,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>Gets the credential with which the client has logged in, or null if its rights never change.</summary>
     public Credential? Credential { get; init; }
 
-    /// <summary>Gets the keys that a range read may return. The caller must check the level.</summary>
+    /// <summary>
+    /// Gets the key ranges that this principal's range reads may return. The access level must be checked separately.
+    /// </summary>
     public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
 
     /// <summary>Creates the principal of a configured user.</summary>
@@ -95,7 +97,7 @@ internal sealed class AccessPolicy
     /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>
     public static readonly Principal Member = new("members", AccessLevel.Admin, []);
 
-    // The rights of unnamed client secrets on a node without a user list.
+    // The credential for clients that use an unnamed client secret. It applies only if no user list is configured.
     private readonly Credential _defaultClient = new(new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []), null);
 
     /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
@@ -155,9 +157,9 @@ internal sealed class AccessPolicy
     }
 
     /// <summary>
-    /// Returns the principal of a UDP peer. A client secret has the rights of the user with the same name except for admin
-    /// rights, and a name without a user has no rights. If the cluster has no secret, peers cannot be authenticated, so every
-    /// peer is treated as a member.
+    /// Returns the principal of a UDP peer. A peer that uses a named client secret gets the rights of the user with that name,
+    /// excluding admin rights, or no rights if there is no such user. If the cluster has no secret, peers cannot be
+    /// authenticated, so every peer is treated as a member.
     /// </summary>
     /// <param name="peer">The authenticated identity of the peer, or null if the peer has no session.</param>
     public Principal? ForPeer(PeerIdentity? peer) =>

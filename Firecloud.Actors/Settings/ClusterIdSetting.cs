@@ -7,15 +7,15 @@ namespace Firecloud.Actors.Settings;
 /// <summary>Reads and validates <c>firecloud.cluster-id</c>, which declares that the node's cluster already exists.</summary>
 internal static class ClusterIdSetting
 {
-    /// <summary>Returns the declared ID, or 0 if the setting is empty.</summary>
+    /// <summary>Returns the configured cluster ID, or 0 if the setting is empty.</summary>
     public static ulong Read(ConfigReader reader) =>
         reader.ReadString("cluster-id") is not { Length: > 0 } text ? 0
         : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
         : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'firecloud cell add' prints.");
 
     /// <summary>Returns an error if the configured cluster ID conflicts with the node's state, and otherwise null.</summary>
-    /// <param name="declared">The declared ID, or 0.</param>
-    /// <param name="placement">The placement that the node has installed.</param>
+    /// <param name="declared">The configured cluster ID, or 0 if the setting is empty.</param>
+    /// <param name="placement">The node's current cell number and cluster map.</param>
     /// <param name="storeClusterId">The cluster ID of the node's store, or 0 if the store is empty.</param>
     public static string? Validate(ulong declared, Placement placement, ulong storeClusterId)
     {

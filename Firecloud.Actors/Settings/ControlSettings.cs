@@ -33,10 +33,10 @@ internal sealed class ControlSettings
     /// <summary>Gets the time for which a member must be missing before it is replaced, in milliseconds.</summary>
     public int ReplaceAfterMs { get; }
 
-    /// <summary>Gets the pause between two moves of a cell, in milliseconds.</summary>
+    /// <summary>Gets the delay between consecutive shard moves that involve the same cell, in milliseconds.</summary>
     public int MoveIntervalMs { get; }
 
-    /// <summary>Gets the interval of polls. The other timers of the control plane are multiples of it.</summary>
+    /// <summary>Gets the control plane's polling interval. Its other timers are multiples of this interval.</summary>
     public TimeSpan Interval { get; }
 
     /// <summary>Gets the failure zone of the node, or null if none is configured.</summary>

@@ -2,7 +2,9 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>One way to log in as a user. Connections hold it to follow changes of the user's rights.</summary>
+/// <summary>
+/// A user's password or passwordless login. A connection keeps its credential to observe changes to the user's rights.
+/// </summary>
 [SuppressMessage("Design", "CA1001", Justification = "The token source has no timer, and connections use it after revocation.")]
 internal sealed class Credential
 {
@@ -23,7 +25,7 @@ internal sealed class Credential
     /// <summary>Gets a value indicating whether <see cref="Revoked"/> is canceled.</summary>
     public bool IsRevoked => _revocation.IsCancellationRequested;
 
-    /// <summary>Adopts new rights if they include all current rights, and otherwise returns false.</summary>
+    /// <summary>Applies the user's new rights. Returns false and changes nothing if the user would lose a right.</summary>
     public bool TryExtend(Principal next)
     {
         var keepsKeys =
@@ -37,7 +39,7 @@ internal sealed class Credential
         return true;
     }
 
-    /// <summary>Removes all rights at once, and closes the connections in the background.</summary>
+    /// <summary>Removes all rights immediately. Connections that use this credential are closed in the background.</summary>
     public void Revoke()
     {
         _user = _user with { Level = AccessLevel.None };

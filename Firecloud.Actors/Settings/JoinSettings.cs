@@ -6,7 +6,7 @@ namespace Firecloud.Actors.Settings;
 
 /// <summary>Contains the settings of a spare node, from the <c>firecloud.join</c> section.</summary>
 /// <param name="Address">The address of the data port, which the spare opens when it becomes a member.</param>
-/// <param name="Seeds">The data addresses of some members.</param>
+/// <param name="Seeds">The data port addresses of the members that the spare contacts first.</param>
 /// <param name="Discovery">The Akka.Discovery method that finds further seeds, or an empty string.</param>
 /// <param name="Service">The name that the discovery method looks up.</param>
 internal sealed record JoinSettings(Member Address, IReadOnlyList<Member> Seeds, string Discovery, string Service)

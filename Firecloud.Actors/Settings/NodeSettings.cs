@@ -72,7 +72,10 @@ internal sealed class NodeSettings
     /// </summary>
     public Configuration Configuration { get; }
 
-    /// <summary>Gets the ID of the existing cluster to which a member of cell 0 belongs, or 0 for a new cluster.</summary>
+    /// <summary>
+    /// Gets the value of <c>firecloud.cluster-id</c>, which declares that a member of cell 0 belongs to an existing cluster. The
+    /// value is 0 for a new cluster.
+    /// </summary>
     public ulong DeclaredClusterId { get; }
 
     /// <summary>Gets the index of this node in the member list.</summary>

@@ -7,7 +7,7 @@ namespace Firecloud.Actors.Settings;
 /// <summary>Represents a salted password hash that is computed with PBKDF2 and HMAC-SHA-256 (RFC 8018).</summary>
 internal sealed class PasswordHash
 {
-    /// <summary>The name of the algorithm, with which the text of every hash starts.</summary>
+    /// <summary>The algorithm name, which is the prefix of every formatted hash.</summary>
     public const string Scheme = "pbkdf2-sha256";
 
     private const int Iterations = 600_000;

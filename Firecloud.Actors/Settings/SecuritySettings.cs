@@ -74,7 +74,7 @@ internal sealed class SecuritySettings
 
     /// <summary>
     /// Gets a value indicating whether a user list is configured, which disables the default rights of anonymous clients and of
-    /// unnamed client secrets. An empty list counts too, so that removing the last user does not open the node.
+    /// unnamed client secrets. An empty list counts too, so that removing the last user does not restore those rights.
     /// </summary>
     public bool HasUserList { get; }
 
@@ -104,7 +104,7 @@ internal sealed class SecuritySettings
     /// </summary>
     public bool SubjectIsUser { get; }
 
-    /// <summary>Rejects a <c>security</c> section outside <c>firecloud</c>, where unknown settings are not detected.</summary>
+    /// <summary>Throws if a <c>security</c> section is outside <c>firecloud</c>, where it would be silently ignored.</summary>
     /// <param name="user">The user's configuration, without the defaults.</param>
     /// <exception cref="ConfigurationException">A security setting would be ignored.</exception>
     public static void ThrowIfMisplaced(Config user)

@@ -64,7 +64,7 @@ internal sealed class SettingsReloader : IDisposable
     /// <summary>Gets the reason why the last reload failed, or null if it succeeded.</summary>
     public string? Error => _error;
 
-    /// <summary>Adds a step to all later reloads, until the result is disposed.</summary>
+    /// <summary>Registers a callback that runs on every reload until the returned object is disposed.</summary>
     public IDisposable Register(ReloadStep step)
     {
         lock (_lock)
@@ -72,12 +72,15 @@ internal sealed class SettingsReloader : IDisposable
         return new Registration(this, step);
     }
 
-    /// <summary>Reloads the settings from the node's startup source, and uses that source for all later reloads.</summary>
+    /// <summary>
+    /// Reloads the settings from the configuration source that the node was started with, and keeps it for later reloads.
+    /// </summary>
     public void Follow(ConfigSource source)
     {
         lock (_lock)
         {
-            // Reset the baseline, because derived settings and a spare's assignment would otherwise be reported as changes.
+            // Discard the recorded startup values. They include values that are not in the source (derived settings and a spare's
+            // cell assignment), which would be reported as changed settings.
             (_startupValues, _followsSource) = (null, true);
             Reload(source);
         }
@@ -91,7 +94,7 @@ internal sealed class SettingsReloader : IDisposable
         lock (_lock)
         {
             _source = source ?? _source;
-            // The digest is taken first, so that a change during the reload causes another one.
+            // Hash the files before loading them, so that a change during this reload triggers another reload.
             _loadedDigest = ComputeDigest();
             var files = new SortedSet<string>(StringComparer.Ordinal);
             try
@@ -100,7 +103,7 @@ internal sealed class SettingsReloader : IDisposable
                 var hasOtherFiles = !files.SetEquals(_files);
                 (_files, _error) = (files, null);
                 if (hasOtherFiles)
-                    return Reload(); // The digest does not cover the new files yet.
+                    return Reload(); // The set of files has changed, so reload to include them in the digest.
                 _log.Info("F340 Loaded the credentials (users: {UserCount}).", Security.Users.Count);
                 ReportUnappliedChanges(GetStartupValues(Reloaded!));
             }
@@ -114,7 +117,10 @@ internal sealed class SettingsReloader : IDisposable
         }
     }
 
-    /// <summary>Reloads if the files have changed and two polls agree, which skips files that are still being written.</summary>
+    /// <summary>
+    /// Reloads the settings if the files have changed. Two consecutive polls must see the same content, so that a partially
+    /// written file is not loaded.
+    /// </summary>
     public void Poll()
     {
         if (!_lock.TryEnter(PollInterval))
@@ -155,7 +161,7 @@ internal sealed class SettingsReloader : IDisposable
             ("firecloud.kv739", settings.Access.TextClient is not null),
         ];
 
-    // The permissions are included, because correcting them makes a rejected file usable.
+    // The digest includes the file permissions, so that correcting them triggers a reload of a rejected file.
     private static string ComputeFileDigest(string path)
     {
         try
@@ -169,7 +175,8 @@ internal sealed class SettingsReloader : IDisposable
         }
     }
 
-    // Returns the settings that need a restart. An embedded node omits the Akka settings, which belong to the application.
+    // Returns the settings that take effect only at startup. An embedded node omits the Akka settings, which belong to the
+    // application.
     private Dictionary<string, string> GetStartupValues(Config config)
     {
         var values = new Dictionary<string, string>();
@@ -188,7 +195,8 @@ internal sealed class SettingsReloader : IDisposable
         }
         catch (ConfigurationException)
         {
-            // An invalid secret file counts as a change. The reload continues, so that clients can still be revoked.
+            // Omit unreadable member secrets, so that they are reported as changed. The reload must continue, so that client
+            // credentials can still be revoked.
         }
         return values;
     }

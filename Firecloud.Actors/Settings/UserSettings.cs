@@ -43,7 +43,7 @@ internal sealed record UserSettings(
         ConfigurationException Invalid(string remedy) => reader.InvalidSetting("users", $"*** (entry {users.Count + 1})", remedy);
     }
 
-    /// <summary>Returns an entry without its hashes. An invalid entry is hidden entirely.</summary>
+    /// <summary>Returns a user list entry with its password hashes redacted. An invalid entry is redacted entirely.</summary>
     public static string Redact(string text)
     {
         try

@@ -23,8 +23,8 @@ internal sealed class UserTable
     public int Version => _version;
 
     /// <summary>
-    /// Gets a checksum with which nodes are compared. A password contributes only its random salt, so the checksum cannot confirm
-    /// a guess.
+    /// Gets a checksum for detecting nodes whose user lists differ. It covers only the salt of each password, so it cannot be
+    /// used to verify a guessed password.
     /// </summary>
     public uint Checksum { get; private set; }
 

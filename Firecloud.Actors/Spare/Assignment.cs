@@ -9,7 +9,7 @@ using Firecloud.Transport.Settings;
 namespace Firecloud.Actors.Spare;
 
 /// <summary>The cell and the member index to which a spare node has been assigned.</summary>
-/// <param name="Placement">The cell, and the map in which the spare first found its address.</param>
+/// <param name="Placement">The cell number, and the first cluster map in which the spare found itself listed.</param>
 /// <param name="Slot">The index of the spare in the cell's member list.</param>
 internal sealed record Assignment(Placement Placement, int Slot)
 {
@@ -33,12 +33,12 @@ internal sealed record Assignment(Placement Placement, int Slot)
             ? new Assignment(placement, slot)
             : throw new MalformedBytesException("The bytes do not describe a member of a cell.");
 
-    /// <summary>Returns the slot as one byte, followed by the placement as a <see cref="MapUpdate"/> frame.</summary>
+    /// <summary>Serializes the assignment as a one-byte member index followed by a <see cref="MapUpdate"/> frame.</summary>
     public byte[] Encode() => [(byte)Slot, .. Codec.AnyCluster.Encode(new MapUpdate(Placement, IsResponse: true))];
 
     /// <summary>
-    /// Returns true if a map shows that the cell has been removed or no longer uses this node's store. An older map, a map of
-    /// another cluster and a change of the member's address revoke nothing.
+    /// Returns true if a cluster map shows that the cell has been removed or no longer uses this node's store. Returns false if
+    /// the map is outdated, belongs to another cluster, or only changes the member's address.
     /// </summary>
     public bool IsRevokedBy(ClusterMap map)
     {
@@ -46,17 +46,19 @@ internal sealed record Assignment(Placement Placement, int Slot)
             return false;
         var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
         var (own, current) = (Configuration.Members[Slot], cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant);
-        // A lower join epoch is not a revocation. It means that the cell lost all stores and was bootstrapped again.
+        // The same address with a lower JoinedInEpoch means that the cell lost all its stores and was bootstrapped again. The
+        // assignment remains valid in that case.
         var isBootstrappedAgain = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;
         return cell.State == CellState.Removed || !(current.HasSameStore(own) || isBootstrappedAgain);
     }
 
-    /// <summary>Returns true if the cell has restored its redundancy without the store of this revoked assignment.</summary>
-    /// <param name="cell">The cell's entry in a map that revokes the assignment.</param>
-    /// <param name="statuses">The statuses of the members of that entry that have responded.</param>
+    /// <summary>Returns true if this node's old store can be deleted, because its former cell no longer needs the data.</summary>
+    /// <param name="cell">The cell, as listed in the cluster map that revoked the assignment.</param>
+    /// <param name="statuses">The statuses of the cell's responding members.</param>
     public bool IsStoreObsolete(Cell cell, IEnumerable<NodeStatus> statuses)
     {
-        // If the cell has added this node again, do not wait for its recovery, which cannot start until the old store is deleted.
+        // If the cell has added this node again, do not wait for the new member to recover. That member is this node, which
+        // cannot start recovery until it has deleted the old store.
         var isOwnSuccessor = cell.Members.Any(Address.HasSameAddress);
         return cell.State == CellState.Removed
             || statuses.Any(status => IsCurrent(status) && (isOwnSuccessor || HasRecovered(status)));
@@ -70,7 +72,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
             status.Change is null && status.Members.All(m => m.Node != Slot || m is { Reachable: true, Voting: true });
     }
 
-    /// <summary>Returns the settings that turn the configuration of a spare into that of the member.</summary>
+    /// <summary>Returns the configuration overrides that make the spare start as its assigned member.</summary>
     public Config ToConfig(NodeSettings spare)
     {
         var members = Hocon.List(

@@ -55,8 +55,10 @@ internal sealed class MapPoller
         return true;
     }
 
-    /// <summary>Asks the member that responded last, and searches for another one if it does not respond.</summary>
-    /// <param name="mayChangeCluster">True if the node has no store, and therefore follows its seeds to another cluster.</param>
+    /// <summary>Fetches the cluster map from the member that responded last, and falls back to other nodes on failure.</summary>
+    /// <param name="mayChangeCluster">
+    /// True to fall back to the seed nodes, even if they now belong to another cluster. Only a node without a store may do so.
+    /// </param>
     /// <param name="cancellationToken">A token that ends the poll.</param>
     public async Task PollAsync(bool mayChangeCluster, CancellationToken cancellationToken)
     {
@@ -74,8 +76,8 @@ internal sealed class MapPoller
         _lastProblem = problem;
     }
 
-    // Keeps the node as the next contact only if it is ready, and occasionally drops it at random, because a member without a
-    // quorum may serve an outdated map indefinitely.
+    // Fetches the cluster map from a node, and reuses that node for the next poll if it is ready. The poller also switches nodes
+    // at random, because a member without a quorum may serve an outdated map indefinitely.
     private async Task<bool> TryContactAsync(string? node, CancellationToken cancellationToken)
     {
         var reply = node is null ? null : await _queries.GetConfigurationAsync(node, cancellationToken).ConfigureAwait(false);

@@ -6,8 +6,8 @@ using Firecloud.Storage;
 namespace Firecloud.Actors.Spare;
 
 /// <summary>
-/// Keeps the assignment of a spare in a file next to its data directory. The file is written before the store is created and
-/// deleted after the store, so a store never exists without it. A node that stores its data in memory keeps no file.
+/// Stores a spare's cell assignment in a file next to its data directory. The file is created before the store and deleted after
+/// it, so a store never exists without the file. A node that stores its data in memory keeps no file.
 /// </summary>
 /// <param name="storage">The storage settings of the spare.</param>
 internal sealed class SpareDirectory(StorageSettings storage)
@@ -17,7 +17,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
     private string Parent => Path.GetDirectoryName(storage.DataDirectory)!;
 
     /// <summary>Returns the stored assignment, or null if there is none.</summary>
-    /// <param name="isReadOnly">True to omit the check that an assignment can be written.</param>
+    /// <param name="isReadOnly">True to skip checking that the directory is writable.</param>
     /// <exception cref="StoreRefusedException">
     /// The directory cannot be used. The message gives the reason and the remedy.
     /// </exception>
@@ -62,7 +62,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
         DurableFiles.SyncDirectoryAndAncestors(Parent);
     }
 
-    /// <summary>Deletes the closed store, the stores that it has replaced, and the assignment.</summary>
+    /// <summary>Deletes the store, which must be closed, as well as any earlier stores and the assignment file.</summary>
     public void Clear()
     {
         if (!storage.IsOnDisk)
@@ -100,7 +100,7 @@ internal sealed class SpareDirectory(StorageSettings storage)
     /// <summary>Returns the free space for the data directory in bytes, or null if the node stores its data in memory.</summary>
     public long? GetFreeBytes() => storage.IsOnDisk ? new DriveInfo(Parent).AvailableFreeSpace : null;
 
-    // Throws if the data directory shows signs of another node, whose data Clear would later delete.
+    // Throws if another node appears to have used the data directory, because Clear would later delete that node's data.
     private void RequireUnused()
     {
         var directory = storage.DataDirectory;

@@ -12,13 +12,14 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Spare;
 
-/// <summary>Runs a node that receives its cell and its members from the cluster.</summary>
+/// <summary>Runs a spare node, which waits until the cluster assigns it to a cell and then serves as a member.</summary>
 internal sealed class SpareNode : IAsyncDisposable
 {
     private const string NodeSystemName = "firecloud";
     private const int RevocationPolls = 5;
 
-    // The settings of the actor system that logs and polls. It uses a port of its own, so that the data port stays closed.
+    // The configuration for the spare's own actor system, which logs and polls the cluster map. That system uses a separate port,
+    // so that the data port stays closed.
     private static readonly Config PollingConfig = ConfigurationFactory.ParseString(
         $$"""
         firecloud.security { client-secrets = [], derived-client-secret = off }
@@ -80,15 +81,15 @@ internal sealed class SpareNode : IAsyncDisposable
         Completion = Task.Run(() => RunAsync(assignment, _stopping.Token));
     }
 
-    /// <summary>Gets the reloader that tracks the credentials with which the next data node starts.</summary>
+    /// <summary>Gets the reloader that keeps the credentials up to date for the next start of the data node.</summary>
     public SettingsReloader Reloader { get; }
 
     /// <summary>Gets the running data node, or null while the node is a spare.</summary>
     public FirecloudNode? Node => _node;
 
     /// <summary>
-    /// Gets a task that completes when the node has stopped. The data node stops by itself after a fatal error. The task fails if
-    /// the data node or its servers cannot start.
+    /// Gets a task that completes when the node has stopped, which also happens after a fatal error in the data node. The task
+    /// faults if the data node or its servers cannot start.
     /// </summary>
     public Task Completion { get; }
 
@@ -168,7 +169,8 @@ internal sealed class SpareNode : IAsyncDisposable
                     _directory.Save(assignment);
                     return assignment;
                 }
-                // Free space is advertised as an Akka.Cluster role, which is fixed, so the spare rejoins after a large change.
+                // Free space is advertised as an Akka.Cluster role. Roles cannot change after joining, so the spare rejoins when
+                // its free space changes significantly.
                 var freeBytes = _directory.GetFreeBytes();
                 var hasChanged = freeBytes < 0.75 * advertised.FreeBytes || 0.75 * freeBytes > advertised.FreeBytes;
                 if (map.ClusterId == advertised.ClusterId && !hasChanged)
@@ -186,7 +188,7 @@ internal sealed class SpareNode : IAsyncDisposable
         }
     }
 
-    // Runs the data node. Returns true if the assignment was revoked, and false if the node has stopped by itself.
+    // Runs the data node. Returns true if the assignment was revoked, and false if the node has shut itself down.
     private async Task<bool> ServeAsync(Assignment assignment, CancellationToken cancellationToken)
     {
         _poller.Merge(assignment.Placement.Map);
@@ -201,7 +203,8 @@ internal sealed class SpareNode : IAsyncDisposable
             _node = node;
             while (!revocation.Task.IsCompleted && !system.WhenTerminated.IsCompleted)
             {
-                // Poll only if the data node has no map yet. Afterward, the other cells notify it if its cell is removed.
+                // Poll for the cluster map only until the data node has its own copy. From then on, other cells notify the data
+                // node if its cell is removed.
                 if (!_poller.Merge(node.Cells.Placement.Map))
                     await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
                 if (!TryRevoke(_poller.Map!))
@@ -211,7 +214,8 @@ internal sealed class SpareNode : IAsyncDisposable
         }
         catch (StoreRefusedException)
         {
-            // The store also refuses to open if the node was removed just before a crash, so check the map for a removal.
+            // The store may have refused to open because this node was removed from its cell just before a crash. Check the
+            // cluster map for such a removal before reporting the error.
             for (var attempt = 0; attempt < RevocationPolls && !TryRevoke(_poller.Map!); attempt++)
                 await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
             if (TryRevoke(_poller.Map!))

@@ -93,8 +93,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             OnClientRequest((WatchRequest)message, caller, now);
     }
 
-    // Only the request is restricted to the caller's keys. Responses need no filter, because the hub shares them only between
-    // requests that select the same keys.
+    // Access control narrows the watch request to the keys that the caller may read. Responses need no filtering, because they
+    // are shared only between requests that select the same keys.
     private void OnClientRequest(WatchRequest request, Caller caller, long now)
     {
         if (caller.Restrict(ref request) is { } denial)
@@ -113,7 +113,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         foreach (var (replyTo, response) in _hub.Responses)
         {
             var watcher = replyTo.GetAddress<Watcher>();
-            // The rights may have been reduced while the request waited. The client repeats it, and it is authorized again.
+            // Withhold the response if the credential was revoked while the request waited. The client's retry is authorized
+            // again.
             if (watcher.Credential is { IsRevoked: true })
                 continue;
             // Encode a response only once if consecutive watchers receive the same instance.

@@ -2,10 +2,10 @@ using System.Globalization;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Generates and recognizes the names of backups in a directory. The names of one cluster sort by time.</summary>
+/// <summary>Generates and recognizes backup file names. The names of one cluster's backups sort chronologically.</summary>
 internal static class BackupNames
 {
-    /// <summary>Returns an unused path for a backup. If a name is taken, the next millisecond is used.</summary>
+    /// <summary>Returns an unused backup file path. If a name is taken, its timestamp is advanced by one millisecond.</summary>
     public static string CreatePath(string directory, BackupHeader header)
     {
         for (var time = header.Begun.UtcDateTime; ; time = time.AddMilliseconds(1))

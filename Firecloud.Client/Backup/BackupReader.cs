@@ -53,7 +53,9 @@ internal sealed class BackupReader : IDisposable
 
     public BackupHeader Header { get; }
 
-    /// <summary>Gets a value indicating whether the file may contain a collection's root without its elements.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the file may contain a collection's B-tree root instead of its elements.
+    /// </summary>
     public bool AllowsRoots { get; init; }
 
     /// <summary>Gets the summary stored at the end of the file, or null until all records have been read.</summary>

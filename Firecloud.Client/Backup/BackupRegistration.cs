@@ -6,14 +6,14 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// Registers a backup in each shard's list of running backups, and removes these entries on disposal. While they exist, garbage
-/// collection deletes no page of a large collection in those shards.
+/// Registers a backup in each shard's list of running backups, and removes these entries on disposal. While a shard has such an
+/// entry, the B-tree pages of its large collections are not garbage-collected.
 /// </summary>
 /// <param name="client">A client that has admin rights.</param>
 /// <param name="shards">The shards that the backup saves.</param>
 internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<int> shards) : IAsyncDisposable
 {
-    /// <summary>The time after its last renewal for which an entry is valid, in milliseconds.</summary>
+    /// <summary>How long a backup registration stays valid after its last renewal, in milliseconds.</summary>
     public const long LifetimeMs = 120_000;
 
     private const int MaxConcurrentShards = 256;
@@ -24,21 +24,24 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
 
     private readonly CancellationTokenSource _stop = new();
 
-    // The number of the attempt that added each entry. Renewals check it, because a delayed earlier attempt could recreate an
-    // expired entry and thereby hide the expiration.
+    // For each shard, the number of the write attempt that registered the backup. Renewals check this number, because a delayed
+    // earlier attempt could recreate an expired registration and thereby hide the expiration.
     private readonly int[] _attempts = new int[shards.Count];
     private Task _renewals = Task.CompletedTask;
 
     /// <summary>Gets the ID of the backup.</summary>
     public Guid Id { get; } = Guid.NewGuid();
 
-    /// <summary>Gets the time between two renewals of the entry.</summary>
+    /// <summary>Gets the interval at which the backup's registration is renewed.</summary>
     public TimeSpan RenewalInterval { get; init; } = TimeSpan.FromSeconds(20);
 
-    /// <summary>Gets the ID and the attempt of the entry in the first shard.</summary>
+    /// <summary>Gets the backup ID and the attempt number that identify the registration in the first shard.</summary>
     public RunningBackup FirstEntry => new(Id, 0, _attempts[0]);
 
-    /// <summary>Creates and starts a registration. Returns null if the client lacks admin rights.</summary>
+    /// <summary>
+    /// Registers a backup to pause B-tree page garbage collection in the given shards. Returns null if the client lacks admin
+    /// rights.
+    /// </summary>
     /// <exception cref="FirecloudException">An entry could not be written.</exception>
     public static async Task<BackupRegistration?> TryProtectPagesAsync(
         FirecloudClient client,
@@ -61,7 +64,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         }
     }
 
-    /// <summary>Adds the entries, and starts to renew them.</summary>
+    /// <summary>Registers the backup in each shard, and starts renewing the registration periodically.</summary>
     /// <exception cref="FirecloudException">An entry could not be written.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
@@ -69,7 +72,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         _renewals = RenewUntilStoppedAsync();
     }
 
-    /// <summary>Extends the lifetime of the entries. Success proves that they have existed without interruption.</summary>
+    /// <summary>Renews the registration in each shard. Success proves that the registration has never lapsed.</summary>
     /// <exception cref="FirecloudException">An entry is missing or could not be written.</exception>
     public Task RenewAsync(CancellationToken cancellationToken) => UpdateAllAsync(Renew, cancellationToken);
 
@@ -91,7 +94,8 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         }
     }
 
-    // The key has a lease, so that it disappears when the last backup has died.
+    // Creates the write that updates a shard's list of running backups. The list has a lease, so that it expires if all backup
+    // processes crash.
     private static Operation CreateWrite(RecordVersion expected, byte[]? value)
     {
         if (value is null)
@@ -151,7 +155,8 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
             (index, token) => UpdateAsync(shards[index], backups => change(index, backups), token)
         );
 
-    // Changes the list with a compare-and-set, and removes the expired entries of other backups. The change may run repeatedly.
+    // Updates a shard's list of running backups with a compare-and-set, and removes the expired entries of other backups. The
+    // callback may run more than once.
     private async ValueTask UpdateAsync(int shard, Action<List<RunningBackup>> change, CancellationToken cancellationToken)
     {
         var key = new StoreKey(TransactionKeys.ForBackupList(shard).Bytes) { AllowsLock = true };

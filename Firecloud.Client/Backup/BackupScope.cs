@@ -12,8 +12,10 @@ internal static class BackupScope
     private static readonly TimeSpan BusyTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Returns the shards that need an unavailable cell, in ascending order.</summary>
-    /// <exception cref="FirecloudException">No shard is available, or the backup must not omit any.</exception>
+    /// <summary>Returns the shards that cannot be read because a cell is unavailable, in ascending order.</summary>
+    /// <exception cref="FirecloudException">
+    /// All shards are unavailable, or some are and a partial backup is not allowed.
+    /// </exception>
     public static async Task<int[]> FindMissingAsync(
         FirecloudClient client,
         Placement home,
@@ -46,7 +48,8 @@ internal static class BackupScope
     private static (int Cell, int? Source) GetCells(ClusterMap map, int shard) =>
         (map.Shards[shard].Cell, map.Shards[shard].Source?.Cell);
 
-    // Returns the reason why the remaining shards cannot be read, or null if they can. Cells that are merely slow get more time.
+    // Probes all shards except those in 'others'. Returns the reason why they cannot be read, or null if they can. The probe is
+    // retried if a cell is slow, but not if it has no quorum.
     private static async Task<string?> ProbeAsync(FirecloudClient client, ShardSet others, CancellationToken cancellationToken)
     {
         var request = RangeRequest.ForStatistics(ProbeTimeoutMs) with { MissingShards = others };

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>A key and its value in a backup, or one of the <see cref="Chunks"/> of a tree.</summary>
+/// <summary>A key and its value in a backup, or one chunk of a large collection (see <see cref="Chunks"/>).</summary>
 /// <param name="Key">The bytes of the key.</param>
 /// <param name="Value">The bytes of the value.</param>
 /// <param name="Version">The version that the value had in the source cluster.</param>
@@ -28,16 +28,19 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
 
     public bool IsChunk => Count > 0;
 
-    /// <summary>Gets a value indicating whether the value is a <see cref="TreeRoot"/>, which no complete file contains.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the value is a <see cref="TreeRoot"/>. Roots appear only in temporary files, because a
+    /// finished backup stores the collection's elements instead.
+    /// </summary>
     public bool IsRoot => ValueKinds.IsTree(ValueKind) && !IsChunk;
 
     /// <summary>Gets the <see cref="Offset"/> of the next chunk.</summary>
     public long EndOffset => IsChunk ? Offset + HashValue.CountFields(Value) : 0;
 
-    /// <summary>Gets 1 for the first record of a key, and 0 for a further chunk.</summary>
+    /// <summary>Gets this record's contribution to the key count: 1 for a key's first record, and 0 for later chunks.</summary>
     public int KeyCount => Offset == 0 ? 1 : 0;
 
-    /// <summary>Gets the length of the key and the value together, in bytes. A key counts only once.</summary>
+    /// <summary>Gets the total key and value length in bytes. For a collection, only the first chunk counts the key.</summary>
     public int Size => (KeyCount * Key.Length) + Value.Length;
 
     /// <summary>Creates the record from the result of a get. Returns null if the key has no value.</summary>
@@ -60,7 +63,9 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
             ValueKind = stored.ValueKind,
         };
 
-    /// <summary>Determines the type of a record that was saved without one, and removes the marker from a hash.</summary>
+    /// <summary>
+    /// Infers the value type of a record from an older, untyped format, and strips the legacy marker from a hash value.
+    /// </summary>
     internal BackupRecord WithInferredType() =>
         LegacyHash.Matches(Value) ? this with { Value = Value[LegacyHash.Marker.Length..], ValueKind = ValueKind.Hash } : this;
 
@@ -84,7 +89,7 @@ public sealed record BackupHeader(
     IReadOnlyList<(string Address, int Votes)> Members
 )
 {
-    /// <summary>Gets the shards whose keys a partial backup lacks, in ascending order. A full backup has none.</summary>
+    /// <summary>Gets the shards that a partial backup omits, in ascending order. The list is empty for a full backup.</summary>
     public IReadOnlyList<int> MissingShards { get; init; } = [];
 
     internal bool IsPartial => MissingShards.Count > 0;
@@ -97,7 +102,9 @@ public sealed record BackupHeader(
 /// <param name="Records">The number of keys in the backup.</param>
 /// <param name="Bytes">The total size of all keys and values, in bytes.</param>
 /// <param name="LongestKey">The length of the longest key, in bytes.</param>
-/// <param name="LongestValue">The length of the longest value, or element of a list or large collection, in bytes.</param>
+/// <param name="LongestValue">
+/// The length of the longest value, in bytes. Each element of a list or large collection counts as a separate value.
+/// </param>
 /// <param name="HighestEpoch">
 /// An upper bound on the configuration epoch of every write that the source cluster made before the backup started.
 /// </param>

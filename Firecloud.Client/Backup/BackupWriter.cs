@@ -93,7 +93,7 @@ internal sealed class BackupWriter : IDisposable
         return summary;
     }
 
-    /// <summary>Ends the file without giving it the final name, and opens it for reading.</summary>
+    /// <summary>Finishes the temporary file without renaming it, and opens it for reading.</summary>
     /// <exception cref="BackupFileException">The disk is full.</exception>
     public BackupReader ReadBack()
     {

@@ -15,13 +15,15 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>Gets a value indicating whether the backup may have another cluster ID.</summary>
+    /// <summary>Gets a value indicating whether a backup from a different cluster is accepted.</summary>
     public bool AllowsOtherCluster { get; init; }
 
-    /// <summary>Gets a value indicating whether the backup may lack shards of the cell.</summary>
+    /// <summary>Gets a value indicating whether a partial backup that lacks some of the cell's shards is accepted.</summary>
     public bool AllowsPartial { get; init; }
 
-    /// <summary>Writes the cell's keys and resumes the cell. The summary counts only these keys.</summary>
+    /// <summary>
+    /// Restores the keys that belong to the cell, and returns the cell to service. The returned summary counts only those keys.
+    /// </summary>
     /// <exception cref="BackupFileException">The file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">The restore was refused or interrupted.</exception>
     public async Task<BackupSummary> RunAsync(string file, IProgress<BulkProgress>? progress, CancellationToken stop)
@@ -45,12 +47,13 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         BackupSummary written;
         try
         {
-            // Start the restore. If the cell becomes active without AwaitsRestore, another operator has run accept-loss.
+            // Put the cell into restore mode. If it then becomes active with AwaitsRestore unset, another operator has resumed it
+            // with the accept-loss command.
             await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
             ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
             if (!ready.AwaitsRestore)
                 throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
-            CheckFile(summary.Header, ready); // Check again, because the cell may have learned of further shards.
+            CheckFile(summary.Header, ready); // Check again, because a newer cluster map may assign more shards to the cell.
             written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
@@ -76,8 +79,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         }
     }
 
-    // Restores the collections that an interrupted shard move has left incomplete: the target cell has the root, but some pages
-    // were lost with the source cell. Missing pages can be detected only after the source cell has resumed.
+    // Restores the collections that an interrupted shard move has left incomplete: the target cell has the B-tree root, but some
+    // pages were lost with the source cell. Missing pages can be detected only after the source cell has resumed.
     private async Task<BackupSummary> ReplaceIncompleteTreesAsync(
         BackupSummary summary,
         Placement own,
@@ -154,7 +157,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         return summary with { Records = step.Records, Bytes = step.Bytes };
     }
 
-    // Reads the cell's placement until it meets a condition, and meanwhile sends a command to one member after another.
+    // Polls the cell's placement until it meets the condition. Between polls, sends the command, if any, to the members in turn.
     private async Task<Placement> UntilAsync(Predicate<Placement> condition, CellCommand? command, CancellationToken stop)
     {
         var clock = Stopwatch.StartNew();
@@ -201,6 +204,6 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         // Require a cluster ID, because members cannot detect a loss of state until they have bootstrapped their cell.
         return view is { ClusterId: not 0, Configuration.Placement: var own } && own.Cell == cell
             ? own
-            : throw new FirecloudRefusedException("The cell has not started, or its map has not arrived.");
+            : throw new FirecloudRefusedException("The cell has not started, or has not received the cluster map.");
     }
 }

@@ -7,7 +7,7 @@ using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads a cluster's large collections, which are stored as trees of pages, as <see cref="Chunks"/>.</summary>
+/// <summary>Reads a cluster's large collections from their B-tree pages, and returns them as <see cref="Chunks"/>.</summary>
 /// <remarks>The methods throw <see cref="FirecloudException"/> if a page is unavailable for too long.</remarks>
 /// <param name="client">A client that may read the keys.</param>
 /// <param name="stop">A token that cancels the reads.</param>
@@ -19,7 +19,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Enumerates the chunks of the tree that has the given root.</summary>
+    /// <summary>Enumerates the chunks of a large collection, given the record that holds its B-tree root.</summary>
     /// <exception cref="MalformedBytesException">The tree is corrupt, or garbage collection has deleted a page.</exception>
     public async IAsyncEnumerable<BackupRecord> ReadAsync(BackupRecord record)
     {
@@ -32,7 +32,9 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
     }
 
-    /// <summary>Enumerates the elements on the intact pages of a key's tree as the chunks of a smaller collection.</summary>
+    /// <summary>
+    /// Salvages a corrupt collection. Returns the elements on its intact B-tree pages, as the chunks of a smaller collection.
+    /// </summary>
     /// <param name="key">The key, which must not be written during the enumeration.</param>
     /// <param name="onCounted">Receives the number of intact elements and the total number that is stored in the root.</param>
     public async IAsyncEnumerable<BackupRecord> SalvageAsync(Key key, Action<long, long> onCounted)
@@ -52,7 +54,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         await CheckUnchangedAsync().ConfigureAwait(false);
         onCounted(intact, TreeRoot.GetCount(record.Value));
 
-        // A write replaces pages, which garbage collection then deletes. Their elements would wrongly appear to be lost.
+        // Throws if the key was written during the salvage. The B-tree pages that a write replaces are garbage-collected, so
+        // their elements would wrongly appear to be lost.
         async Task CheckUnchangedAsync()
         {
             if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)
@@ -62,7 +65,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         FirecloudRefusedException Refuse(string problem) => new($"The key {Escaping.Word(key.Bytes)} {problem}");
     }
 
-    /// <summary>Returns true if all pages of the tree that has the given root exist and are valid.</summary>
+    /// <summary>Returns true if all B-tree pages under the given root exist and are valid.</summary>
     public async Task<bool> IsCompleteAsync(BackupRecord record)
     {
         try
@@ -79,8 +82,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     }
 
     /// <summary>
-    /// Replaces each root record with the chunks of its collection, possibly from a later version. A tree is read entirely before
-    /// its first chunk is returned, so a slow caller neither loses pages to garbage collection nor delays it.
+    /// Replaces each B-tree root record with the chunks of its collection, possibly from a later version. Each collection is
+    /// buffered before its first chunk is returned, so that a slow caller cannot race with or delay garbage collection.
     /// </summary>
     public async IAsyncEnumerable<BackupRecord> ExpandAsync(IAsyncEnumerable<BackupRecord> records)
     {
@@ -102,7 +105,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
     }
 
-    // Returns the state of the key, which is null if it has been deleted, and for a root also the values of the chunks.
+    // Reads one consistent version of a key. Returns its record, or null if the key was deleted. If the record is a B-tree root,
+    // also returns a buffer with the collection's chunks.
     private async Task<(BackupRecord? State, Spool? Spool)> TakeSnapshotAsync(BackupRecord root)
     {
         var key = new Key(root.Key);

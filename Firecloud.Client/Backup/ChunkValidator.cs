@@ -12,7 +12,7 @@ internal sealed class ChunkValidator
     public string? EndError =>
         _incomplete is { } chunk ? $"{Describe(chunk)} ends after {_nextOffset} of {chunk.Count} elements." : null;
 
-    /// <summary>Returns the error for the next record of the file, or null if the record may follow.</summary>
+    /// <summary>Checks that a record may follow the previous one. Returns an error message, or null if it may.</summary>
     public string? Validate(BackupRecord record)
     {
         if (_incomplete is { } previous && !Continues(previous, record))

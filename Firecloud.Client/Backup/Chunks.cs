@@ -1,5 +1,5 @@
-// Backups and exports store the elements of a tree instead of its pages, so they depend neither on the page format nor on the
-// limits of a cluster. A chunk is a record with consecutive elements, which are encoded like the fields of a hash but not sorted.
+// Backups and exports store a large collection's elements instead of its B-tree pages, so they depend neither on the page format
+// nor on a cluster's limits. A chunk is a record with consecutive elements, which are encoded like hash fields but not sorted.
 using System.Buffers;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
@@ -7,7 +7,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client.Backup;
 
 /// <summary>Splits a large collection into chunks whose boundaries do not depend on its page layout.</summary>
-/// <param name="root">The record of the root.</param>
+/// <param name="root">The record that holds the collection's B-tree root.</param>
 /// <param name="total">The number of elements that will be added.</param>
 internal sealed class Chunks(BackupRecord root, long total)
 {
@@ -16,14 +16,15 @@ internal sealed class Chunks(BackupRecord root, long total)
 
     private const int MaxElements = 1000;
 
-    // The upper bound of firecloud.limits.value. A larger element could exceed a block, and make the whole file unreadable.
+    // The highest allowed setting of firecloud.limits.value. A larger element might not fit in a backup file block, which would
+    // make the whole file unreadable.
     private const int MaxElementBytes = 8 << 20;
 
     private readonly ArrayBufferWriter<byte> _elements = new();
     private long _offset;
     private int _count;
 
-    /// <summary>Returns true if the bytes are one or more valid elements of the given kind of tree.</summary>
+    /// <summary>Returns true if the bytes encode one or more valid elements of the given collection type.</summary>
     public static bool IsWellFormed(ValueKind kind, ReadOnlySpan<byte> elements)
     {
         var remainingBytes = elements.Length;
@@ -32,7 +33,9 @@ internal sealed class Chunks(BackupRecord root, long total)
         return remainingBytes == 0 && !elements.IsEmpty;
     }
 
-    /// <summary>Returns the size to which firecloud.limits.value applies. In a chunk, it applies to each element.</summary>
+    /// <summary>
+    /// Returns the size to check against firecloud.limits.value: the value's size, or for a chunk that of its largest element.
+    /// </summary>
     public static int GetLimitedBytes(BackupRecord record)
     {
         if (!record.IsChunk)
@@ -43,7 +46,9 @@ internal sealed class Chunks(BackupRecord root, long total)
         return max;
     }
 
-    /// <summary>Adds the next leaf of the first index, and returns the chunks that it completes.</summary>
+    /// <summary>
+    /// Adds the elements of the next B-tree leaf in the collection's first index, and returns any chunks that are now complete.
+    /// </summary>
     /// <exception cref="MalformedBytesException">An element is invalid.</exception>
     public IEnumerable<BackupRecord> Add(TreeNode leaf)
     {

@@ -5,7 +5,7 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>The keys of a Firecloud cluster as the source or target of a <see cref="Transfer"/>.</summary>
 /// <param name="client">A client of the cluster.</param>
-/// <param name="cluster">The cluster at the start of the transfer.</param>
+/// <param name="cluster">The cluster's configuration and limits at the start of the transfer.</param>
 /// <param name="stop">A token that cancels the reads and writes.</param>
 internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, CancellationToken stop) : ITransferTarget
 {

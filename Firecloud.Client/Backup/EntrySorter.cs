@@ -2,8 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Sorts the entries of an index by key in bounded memory, with an external merge sort.</summary>
-/// <param name="maxRunBytes">The memory at which the entries are sorted and moved to a <see cref="Spool"/>, in bytes.</param>
+/// <summary>Sorts B-tree entries by key in bounded memory, with an external merge sort.</summary>
+/// <param name="maxRunBytes">
+/// The buffer size, in bytes, at which the entries are sorted and spilled to a <see cref="Spool"/>.
+/// </param>
 internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
 {
     private const int EntryOverheadBytes = 64;

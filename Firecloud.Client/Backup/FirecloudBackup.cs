@@ -44,7 +44,7 @@ public static class FirecloudBackup
     )
     {
         var summary = await WriteAsync(client, target, allowsPartial: false, progress, cancellationToken).ConfigureAwait(false);
-        // The file is complete, so a failure to record it must not fail the call.
+        // The backup file is complete, so ignore a failure to store the backup time in the cluster.
         if (summary.CorruptKeys.Count == 0)
             _ = await RecordAsync(client, summary).ConfigureAwait(false);
         return summary;
@@ -100,7 +100,8 @@ public static class FirecloudBackup
         var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
         await using var disposal = registration.ConfigureAwait(false);
         await registration.StartAsync(cancellationToken).ConfigureAwait(false);
-        if (cluster.ClusterId == 0) // The cluster has bootstrapped in the meantime.
+        // An ID of 0 was fetched before the cluster bootstrapped. The registration has since succeeded, so fetch the real ID.
+        if (cluster.ClusterId == 0)
             cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
         var (elements, copiedElements, hasTrees) = (0.0, 0L, false);
@@ -114,9 +115,11 @@ public static class FirecloudBackup
         using var merged = hasTrees ? new BackupWriter(target) : null;
         if (merged is not null)
             await MergeAsync(client, writer, merged, OnCopied, cancellationToken).ConfigureAwait(false);
-        // If the registration had expired in the meantime, the cluster could have deleted pages before they were read.
+        // Renewing throws if the backup's registration has expired. In that case, B-tree pages could have been garbage-collected
+        // before they were read.
         await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
-        // The snapshot does not include promised ballots, so the first ballot of the next epoch is used as their upper bound.
+        // The summary needs an upper bound on all ballots. The snapshot does not include promised ballots, so use the first
+        // ballot of the next epoch.
         var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
         step.Complete();
         return (summary, null);
@@ -249,8 +252,8 @@ public static class FirecloudBackup
         }
     }
 
-    // Copies the scanned records to a second temporary file, and replaces each root with its chunks. Reading the trees during
-    // the scan would make the nodes keep their snapshots for longer.
+    // Copies the scanned records to a second temporary file, and replaces each B-tree root with its collection's chunks. Reading
+    // the collections during the scan would make the nodes keep their snapshots for longer.
     private static async Task MergeAsync(
         FirecloudClient client,
         BackupWriter scanned,
@@ -291,8 +294,8 @@ public static class FirecloudBackup
         var scan = new RangeScanReader(client);
         var totals = await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        // Skip the counting scan only if the replicas' key counts are exact. They are inexact while writes are in flight, and two
-        // cells can both count a key that has moved.
+        // Use the replicas' key counts instead of scanning the keys, but only if those counts are exact. They are inexact while
+        // writes are in flight, and two cells can both count a key that has moved.
         if (totals.IsCurrent && !cluster.Configuration.Placement.HasOtherCells && totals.Keys >= nonExpiringCount)
             return summary;
         var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };

@@ -57,13 +57,15 @@ public static class FirecloudLines
     }
 
     /// <summary>
-    /// Exports the keys of a range in the direction of the range, in the same format as an export of all keys. The client secret
-    /// is sufficient. The export is not a snapshot.
+    /// Exports the keys of a range, in the range's sort order and in the same format as a full export. This method does not
+    /// require the members' secret. The export is not a snapshot.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster.</param>
     /// <param name="range">The keys to export.</param>
     /// <param name="output">The stream to which the lines are written. The stream is left open.</param>
-    /// <param name="progress">An optional receiver of progress updates. With a receiver, the keys are counted first.</param>
+    /// <param name="progress">
+    /// An optional receiver of progress updates. If it is set, the keys are counted before the export starts.
+    /// </param>
     /// <param name="cancellationToken">A token that cancels the export.</param>
     /// <returns>The number of keys that were exported.</returns>
     /// <exception cref="ArgumentException">The range is null or exceeds the cluster's key size limit.</exception>
@@ -146,9 +148,9 @@ public static class FirecloudLines
 
     /// <summary>
     /// Imports keys from JSON lines. If a key occurs more than once, the last line wins. If the lines have versions, the import
-    /// first raises the cluster's epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret.
-    /// A collection replaces the value of its key atomically after its last line. One of more than about 15 MB also requires the
-    /// members' secret.
+    /// first raises the cluster's epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret. A
+    /// collection that spans several lines is written atomically after its last line. Importing a collection larger than about 15
+    /// MB also requires the members' secret.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="input">

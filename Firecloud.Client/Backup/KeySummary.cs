@@ -9,10 +9,10 @@ namespace Firecloud.Client.Backup;
 /// <param name="Digest">The hash of the value.</param>
 /// <param name="ExpiresAt">The <see cref="BackupRecord.ExpiresAt"/> of the key.</param>
 /// <param name="LeaseMs">The <see cref="BackupRecord.LeaseMs"/> of the key.</param>
-/// <param name="Type">The type that users see.</param>
+/// <param name="Type">The user-visible data type of the value.</param>
 internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long LeaseMs, ValueKind Type)
 {
-    // Before version 7, Redis returns only the remaining time, so two reads of one expiration differ slightly.
+    // Redis before version 7 reports only the remaining TTL, so the computed expiration time varies slightly between reads.
     private const int ExpiryToleranceMs = 1000;
 
     /// <summary>Gets the number of keys that were read before this one.</summary>

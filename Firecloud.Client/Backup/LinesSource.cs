@@ -14,7 +14,8 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
     public byte[] Prefix { get; init; } = [];
 
     /// <summary>
-    /// Gets a value indicating whether size validation is left to the comparison, which reports oversized keys.
+    /// Gets a value indicating whether the input will be compared with the target. If so, this reader skips size validation,
+    /// because the comparison reports oversized keys.
     /// </summary>
     public bool IsCompared { get; init; }
 

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads all keys of a cluster with range reads, which stay complete while shards move.</summary>
+/// <summary>Reads all keys of a cluster by using range reads, which miss no keys even while shards move.</summary>
 /// <param name="client">A client that has admin rights.</param>
 internal sealed class RangeScanReader(FirecloudClient client)
 {
@@ -14,7 +14,7 @@ internal sealed class RangeScanReader(FirecloudClient client)
 
     private long _count;
 
-    /// <summary>Gets the time for which the read of one page is retried.</summary>
+    /// <summary>Gets the maximum time to keep retrying the read of one page of keys.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <inheritdoc cref="RangeRequest.MissingShards"/>
@@ -23,7 +23,9 @@ internal sealed class RangeScanReader(FirecloudClient client)
     /// <summary>Gets the estimated fraction of the keys that has been read, which can exceed 1.</summary>
     public double Fraction { get; private set; }
 
-    /// <summary>Enumerates the keys of users in key order, each with a state that it had during the enumeration.</summary>
+    /// <summary>
+    /// Enumerates all user keys in order. Each record shows the key's state at some point during the enumeration.
+    /// </summary>
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
     public IAsyncEnumerable<BackupRecord> ReadAsync(bool withValues, CancellationToken cancellationToken) =>
         ReadAllAsync(

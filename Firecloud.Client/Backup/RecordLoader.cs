@@ -10,23 +10,28 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>Writes the records of a restore or an import to a cluster. Each key is replaced atomically.</summary>
 /// <param name="client">A client that is connected to the target cluster.</param>
-/// <param name="step">The step that counts the keys.</param>
+/// <param name="step">The progress tracker that counts the processed keys.</param>
 /// <param name="stop">A token that cancels the writes.</param>
 internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, CancellationToken stop)
 {
     private const int AttemptTimeoutMs = 10_000;
 
-    // A tree of up to this many pages is written under a lock on its key, which avoids pausing the shard's garbage collection.
+    // A B-tree of up to this many pages is written while its key is locked. Larger trees are instead protected by pausing the
+    // shard's garbage collection.
     private const int MaxLockedPages = 64;
 
-    // The registrations that pause garbage collection. A value is null if the client lacks the admin rights to register.
+    // The backup registration that pauses garbage collection in each shard, or null if the client lacks admin rights.
     private readonly Dictionary<int, BackupRegistration?> _registrationsByShard = [];
     private ClusterView? _cluster;
 
-    /// <summary>Gets a value indicating whether the puts are marked with <see cref="Operation.IsRestore"/>.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a single cell is being restored, in which case puts set <see cref="Operation.IsRestore"/>.
+    /// </summary>
     public bool RestoresCell { get; init; }
 
-    /// <summary>Writes records that have passed a <see cref="ChunkValidator"/>, and completes the step.</summary>
+    /// <summary>
+    /// Writes records that a <see cref="ChunkValidator"/> has accepted, and then reports the progress step as complete.
+    /// </summary>
     /// <exception cref="FirecloudException">A record could not be written.</exception>
     public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records)
     {
@@ -42,7 +47,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         }
     }
 
-    /// <summary>Deletes keys, and completes the step.</summary>
+    /// <summary>Deletes the given keys, and then reports the progress step as complete.</summary>
     /// <exception cref="FirecloudException">A key could not be deleted.</exception>
     public async Task DeleteAsync(IEnumerable<byte[]> keys)
     {
@@ -54,7 +59,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     private static string Quote(ReadOnlySpan<byte> key) =>
         Utf8.IsValid(key) ? $"\"{Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
 
-    // Returns the entries of each index in order, and completes the index after its last entry.
+    // Yields a collection's B-tree entries in order, one index at a time (a sorted set has a name index and a score index). Calls
+    // CompleteIndex on the builder after each index.
     private static async IAsyncEnumerable<TreeEntry> SortAsync(
         IAsyncEnumerable<byte[]> chunks,
         ValueKind type,
@@ -137,8 +143,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         }
     }
 
-    // Builds a tree from the chunks of one collection, and returns the put of its root. Each page is written either here or in
-    // the transaction that commits the root.
+    // Builds a B-tree from the chunks of one collection, and returns the operation that writes its root. Each page is written
+    // either here or in the transaction that commits the root.
     private async Task<Operation> BuildAsync(Key key, IAsyncEnumerator<BackupRecord> source)
     {
         _cluster ??= await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
@@ -196,8 +202,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             } while (await pages.MoveNextAsync().ConfigureAwait(false));
         }
 
-        // A page may be written before its root only if it is safe from garbage collection. A cell restore needs no registration
-        // for this, because the garbage collector cannot read a key until it has been restored.
+        // Returns the next B-tree page to write ahead of its root, but only if garbage collection cannot delete that page. This
+        // holds while a registration pauses the collector, and in a cell restore, where the collector cannot read unrestored
+        // keys.
         TreePage? TakePage() =>
             (RestoresCell || registration is not null) && builder.Pages.TryDequeue(out var page) ? page : null;
 
@@ -213,8 +220,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         }
     }
 
-    // Pauses garbage collection in the key's shard. Returns null if the client lacks the rights to do so, but the pages still fit
-    // into one transaction.
+    // Pauses garbage collection in the key's shard. If the client lacks the rights to do so, returns null if the B-tree pages fit
+    // into one transaction, and throws otherwise.
     private async ValueTask<BackupRegistration?> TryRegisterAsync(Key key, long pageBytes)
     {
         var (shard, maxBytes) = (key.Shard(_cluster!.Configuration.Shards), _cluster.Limits.MaxTreeWriteBytes);
@@ -240,7 +247,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             ExpectedVersion = RestoresCell ? record.Version : default,
         };
 
-    // Wraps the commit of a tree as a put, so that the bulk writer orders, throttles and retries it like any other write.
+    // Wraps the commit of a B-tree root as a put, so that the bulk writer orders, throttles and retries it like any other write.
     private sealed record RootPut : Operation
     {
         [SetsRequiredMembers]
@@ -249,7 +256,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
 
         public long ElementBytes { get; init; }
 
-        // The function runs instead of the put, unless it is null.
+        // If set, this function commits the root in a transaction, and no plain put is sent.
         public Func<Task<OperationResult>>? CommitAsync { get; init; }
     }
 }

@@ -62,8 +62,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
         );
 
-    // Raises the cells until one range read proves that every shard is stored in the new epoch. A move never lowers the epoch of
-    // a shard, so cells without data need no change.
+    // Raises each cell's epoch until a single range read confirms that all shards have reached the new epoch. Cells without data
+    // are skipped, because moving a shard to them never lowers its epoch.
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
         var (reader, clock) = (new RangeScanReader(client), Stopwatch.StartNew());
@@ -78,7 +78,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             }
             catch (FirecloudException) when (clock.Elapsed <= AdoptionTimeout)
             {
-                // A proposal can lose against a concurrent change of the map.
+                // Retry, because the epoch proposal may have conflicted with a concurrent cluster map change.
             }
             if (clock.Elapsed > 2 * AdoptionTimeout)
                 throw CreateError(epoch, $"A cell is still at epoch {lowest}.");

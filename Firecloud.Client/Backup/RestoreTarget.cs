@@ -3,17 +3,22 @@ using Firecloud.Client.Bulk;
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// Recognizes the result of an interrupted restore by its data. A marker in the cluster could not show whether clients have
-/// written keys since the interruption.
+/// Checks whether an interrupted restore can be resumed, by comparing the cluster's data with the backup. A stored progress
+/// marker would not show whether clients have written keys since the interruption.
 /// </summary>
 internal static class RestoreTarget
 {
     /// <summary>Checks that a cluster contains only unchanged copies of a backup's keys.</summary>
-    /// <param name="stored">The keys of the cluster in key order, with chunks instead of roots.</param>
+    /// <param name="stored">The cluster's records in key order, with large collections expanded into chunks.</param>
     /// <param name="saved">The records of the backup. If they are not in key order, the check can fail needlessly.</param>
-    /// <param name="minEpoch">The lowest epoch of a copy that need not be written again.</param>
-    /// <param name="step">The step that counts the compared keys.</param>
-    /// <returns>The number of leading keys among which all that never expire are already stored.</returns>
+    /// <param name="minEpoch">
+    /// The minimum epoch of a restored key's version. Keys with a lower epoch must be written again.
+    /// </param>
+    /// <param name="step">The progress tracker that counts the compared keys.</param>
+    /// <returns>
+    /// The number of keys at the start of the backup that a resumed restore can skip. Each is already stored or has an
+    /// expiration.
+    /// </returns>
     /// <exception cref="FirecloudRefusedException">The cluster contains other data.</exception>
     public static async Task<long> CheckAsync(
         IAsyncEnumerable<BackupRecord> stored,
@@ -61,7 +66,8 @@ internal static class RestoreTarget
                 + "overwrite existing keys. --resume completes an interrupted restore if clients have not changed any key since."
         );
 
-    // A key that has the saved version is the original, which means that the target is the source cluster.
+    // Returns true if a stored record is a restored copy of a backup record. A copy always gets a new version, so an equal
+    // version means that the record is the original in the source cluster.
     private static bool IsCopy(BackupRecord found, BackupRecord saved) =>
         found.Version != saved.Version
         && (found.ValueKind, found.LeaseMs, found.Count) == (saved.ValueKind, saved.LeaseMs, saved.Count)

@@ -8,7 +8,7 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Hosts a <see cref="ClusterSnapshot"/>, and reads the keys that the cluster had at one instant.</summary>
+/// <summary>Reads a point-in-time snapshot of all keys by running a <see cref="ClusterSnapshot"/> state machine.</summary>
 /// <param name="client">A client that has admin rights.</param>
 /// <param name="missing">The shards to omit.</param>
 /// <param name="stop">A token that cancels the read.</param>
@@ -29,7 +29,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     public double Fraction { get; private set; }
 
     /// <summary>Takes a snapshot, and passes its records to an action in key order.</summary>
-    /// <returns>Null if all records were read, or the reason why the snapshot was lost.</returns>
+    /// <returns>Null if all records were read, or the reason why the snapshot became unavailable during the read.</returns>
     /// <exception cref="FirecloudException">No snapshot could be taken.</exception>
     public async Task<string?> ReadAsync(Action<BackupRecord> add)
     {
@@ -73,14 +73,15 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
                 await SendAsync(snapshot.CreateRound(SnapshotStep.Resume, MaxTimeoutMs), stop).ConfigureAwait(false);
                 sinceRenewal.Restart();
             }
-            // The replicas read the next page while this one is saved.
+            // Fetch the next page of records from the replicas while saving the current page.
             await Task.WhenAll(SendAsync(round, stop), SavePageAsync()).ConfigureAwait(false);
         }
         await SavePageAsync().ConfigureAwait(false);
         return snapshot.Failure;
 
-        // Expired leases are omitted, because a restore would restart them. The wall clock cannot prove that a lease has expired,
-        // because a change of owner, for example, extends it. A get therefore checks each key whose lease appears to be overdue.
+        // Omits keys whose lease has expired, because a restore would restart the lease. The stored expiration time is not
+        // conclusive, because a change of shard owner can extend a lease. Each key that looks expired is therefore checked with a
+        // get.
         async Task SavePageAsync()
         {
             var overdue = page.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);

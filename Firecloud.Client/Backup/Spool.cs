@@ -1,6 +1,8 @@
 namespace Firecloud.Client.Backup;
 
-/// <summary>A sequence of byte arrays that is written once and then read once. A long one is kept in a temporary file.</summary>
+/// <summary>
+/// A buffer of byte arrays that is written once and then read once. It spills to a temporary file if it grows large.
+/// </summary>
 /// <remarks>The methods throw <see cref="FirecloudRefusedException"/> if that file cannot be written.</remarks>
 internal sealed class Spool : IDisposable
 {

@@ -32,7 +32,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     public Task CheckAsync(IProgress<BulkProgress>? progress) =>
         ReadAsync(source, "check", progress, each => Measure(each.Record));
 
-    /// <summary>Buffers the source, compares it with the target, and selects the missing and the different keys.</summary>
+    /// <summary>
+    /// Buffers the source, compares it with the target, and marks the keys that are missing or different for writing.
+    /// </summary>
     public async Task CompareAsync(SizeLimits limits, TimeProvider time, IProgress<BulkProgress>? progress)
     {
         using EntrySorter sourceKeys = new(),
@@ -184,7 +186,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             _selected![summary.Position] = true;
             Report(isInTarget ? KeyStatus.Different : KeyStatus.Missing, key, isInTarget ? difference : "");
         }
-        // A key that an import has skipped exists only in Redis, so an export must not delete it.
+        // Do not report an unsupported Redis key as extra. It could never be imported, so an export must not delete it.
         else if (isInTarget && inTarget is { IsUnsupported: false })
         {
             _extraKeys.Write(key);

@@ -9,7 +9,9 @@ internal interface ITransferSource
     /// <summary>Gets the fraction of the keys that have been read, or 0 if it is unknown.</summary>
     double Fraction { get; }
 
-    /// <summary>Returns all keys in any order, and throws if it cannot. If a key is repeated, its last value wins.</summary>
+    /// <summary>
+    /// Enumerates all keys in any order, and throws if any cannot be read. If a key is repeated, its last value wins.
+    /// </summary>
     IAsyncEnumerable<SourceRecord> ReadAsync();
 }
 
@@ -25,13 +27,12 @@ internal interface ITransferTarget : ITransferSource
 }
 
 /// <summary>A record of an <see cref="ITransferSource"/>.</summary>
-/// <param name="Record">The record, with the key that it has in Firecloud.</param>
+/// <param name="Record">The record, whose key is in the form used in Firecloud.</param>
 /// <param name="Error">The reason why Firecloud does not support the key, or null.</param>
 internal readonly record struct SourceRecord(BackupRecord Record, string? Error = null)
 {
     /// <summary>
-    /// Creates the record of a key whose value was not read. Its placeholder value is a hash without fields, which equals no
-    /// stored value.
+    /// Creates a placeholder record for an unsupported key. Its value is an empty hash, which never equals a stored value.
     /// </summary>
     public static SourceRecord Unsupported(byte[] key, string error) =>
         new(new BackupRecord(key, [], RecordVersion.None, 0) { ValueKind = ValueKind.Hash }, error);

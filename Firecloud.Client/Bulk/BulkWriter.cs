@@ -9,20 +9,22 @@ internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Ke
 /// Sends the writes of a restore, an import or a prefix deletion in batches. If a key occurs more than once, its last write wins.
 /// </summary>
 /// <remarks>
-/// A large batch costs less per key, but the requests of other clients wait behind it. The size of the batches therefore follows
-/// their latency, and falls to the minimum while the cluster delays them in favor of other clients.
+/// A large batch costs less per key, but other clients' requests wait behind it. The batch size therefore adapts to the observed
+/// latency, and drops to the minimum while the cluster throttles bulk writes in favor of other clients.
 /// </remarks>
 /// <param name="send">The function that submits a batch.</param>
 /// <param name="isRetried">Selects the failures after which a write is retried.</param>
-/// <param name="step">The step that counts the completed writes.</param>
+/// <param name="step">The progress tracker that counts the completed writes.</param>
 internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> isRetried, ProgressStep step)
 {
-    /// <summary>The maximum number of consecutive writes from the oldest incomplete one to the latest one sent.</summary>
+    /// <summary>
+    /// The maximum number of writes in flight, counted from the oldest incomplete write to the latest one sent.
+    /// </summary>
     public const int MaxWritesInFlight = MaxBatchesInFlight * MaxBatchCost / WriteOverhead;
 
     private const int MaxBatchesInFlight = 2;
 
-    // The cost of a write is its size in bytes plus this overhead. A batch ends with the write that reaches its cost limit.
+    // The cost of a write is its size in bytes plus this overhead. A batch is full once its total cost reaches the limit.
     private const int WriteOverhead = 1024;
     private const int MinBatchCost = 32 << 10;
     private const int MaxBatchCost = 1 << 20;
@@ -43,7 +45,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         "The key occurs more than once, and an earlier write with an unknown outcome could replace its last value."
     );
 
-    // The keys with an attempt that can still take effect, even if a retry has succeeded.
+    // The keys for which a write had an unknown outcome. That write can still take effect, even after a retry has succeeded.
     private readonly HashSet<Key> _unknownKeys = [];
     private readonly Queue<(Batch Batch, Task<TimeSpan> Latency)> _inFlight = new();
     private Batch _next = new();
@@ -59,8 +61,11 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
     /// <summary>Gets the writes that failed and are not retried. No batch is sent after the first failure.</summary>
     public List<(StoreKey Key, OperationResult Result)> Failures { get; } = [];
 
-    /// <summary>Sends the writes until they end or one fails. No batch is in flight when the task completes.</summary>
-    /// <remarks>If the source throws, the preceding writes are completed first, and their failure takes precedence.</remarks>
+    /// <summary>Sends all writes, stopping at the first failure. No batch is in flight when the task completes.</summary>
+    /// <remarks>
+    /// If enumerating the writes throws, the earlier writes are completed first. If one of them fails, that failure is reported
+    /// instead of the exception.
+    /// </remarks>
     public async Task RunAsync(IAsyncEnumerable<(Key Key, Operation Operation)> writes)
     {
         var source = writes.GetAsyncEnumerator();
@@ -70,7 +75,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
             while (!_isStopped)
             {
                 read = source.MoveNextAsync().AsTask();
-                // A slow source, such as a pipe, must not hold back the writes that it has already returned.
+                // While waiting for a slow source, such as a pipe, send the buffered writes even if the batch is not full.
                 while (!read.IsCompleted && SendIfIdle() is { } oldest)
                 {
                     if (await Task.WhenAny(read, oldest).ConfigureAwait(false) == oldest)
@@ -100,7 +105,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         }
     }
 
-    // Sends the incomplete batch if no batch is in flight, and returns the oldest batch in flight.
+    // Sends the partially filled batch if no batch is in flight, and returns the task of the oldest batch in flight.
     private Task<TimeSpan>? SendIfIdle()
     {
         if (_inFlight.Count == 0)
@@ -168,7 +173,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
         public HashSet<Key> UnknownKeys { get; } = [];
 
-        // Includes the writes that a later write of the same key has replaced.
+        // The number of writes added to the batch, including those superseded by a later write to the same key.
         public int Count { get; private set; }
 
         public bool IsThrottled { get; set; }

@@ -10,7 +10,7 @@ namespace Firecloud.Client.Calls;
 /// Submits calls to the store of a connection and tracks them until they complete, so that every call gets a result even if the
 /// call is cancelled or the client closes. This class is thread-safe.
 /// </summary>
-/// <remarks>A connection keeps the arrays of a call after it completes, so they must never change.</remarks>
+/// <remarks>The connection may keep a call's key and value arrays after the call completes, so never modify them.</remarks>
 /// <param name="connection">The connection that executes the calls.</param>
 /// <param name="log">The log that observes each result.</param>
 internal sealed class CallDispatcher(IClusterConnection connection, ClientLog log)
@@ -18,7 +18,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
     private volatile bool _closed;
 
-    // The number of calls in flight, which the dictionary could report only by taking all of its locks.
+    // The number of calls in flight. It is tracked separately, because ConcurrentDictionary.Count takes all locks.
     private int _inFlightCount;
 
     /// <summary>Gets a value indicating whether new calls can be submitted.</summary>
@@ -88,7 +88,10 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         CancellationToken cancellationToken
     ) => SubmitAsync(RegisterCall(key, operation, convert, timeout, flow, cancellationToken), cancellationToken);
 
-    /// <summary>Submits an operation that changes a hash of any size, like <see cref="CallAsync"/>.</summary>
+    /// <summary>
+    /// Submits a write to a hash. Unlike <see cref="CallAsync"/>, this method also handles large hashes that are stored as
+    /// B-trees.
+    /// </summary>
     public Task<T> WriteHashAsync<T>(
         StoreKey key,
         Operation operation,
@@ -166,7 +169,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         return call;
     }
 
-    // Reserved keys are validated here for an embedded node, because it accepts all of them from callers in its process.
+    // An embedded node lets in-process callers use any reserved key, so the client must validate such keys itself.
     private string? ValidateReservedKey(PendingRequest call) =>
         connection is LocalConnection && ReservedKeys.Contains(call.Key)
             ? connection.Store.Limits!.ValidateRequest(call.Key, call.Operation)

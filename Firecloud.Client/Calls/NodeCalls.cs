@@ -34,7 +34,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// <inheritdoc cref="Placement.HasOtherCells"/>
     public bool HasOtherCells => connection.Store.Cells is { Placement.HasOtherCells: true };
 
-    /// <summary>Gets the newest known map, or null until a node has responded.</summary>
+    /// <summary>Gets the latest known cluster map, or null until a node has responded.</summary>
     public ClusterMap? Map => connection.Store.Cells?.Placement.Map;
 
     /// <summary>
@@ -127,7 +127,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         List<Task<object?>> responses = [];
         if (ShouldForward(message, address, membership))
             Ask(membership.Nodes[0], ActorNames.Clients, new ForwardRequest(address, codec.Encode(message)));
-        // Also try the member directly, in case it is reachable. Only a status request may be duplicated.
+        // Try the member directly, in case it is reachable. Only a status request may be both forwarded and sent directly.
         if (!membership.Unverified.Contains(address) && (responses.Count == 0 || message is StatusRequest))
             Ask(address, actor, message);
         try
@@ -158,7 +158,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     public async Task<string> ResolveAsync(string node, TimeSpan timeout, CancellationToken cancellationToken) =>
         (await ResolveAsync(node, new StatusRequest(), timeout, cancellationToken).ConfigureAwait(false)).Address;
 
-    // Finds a node's own address, and waits until the message can be delivered without sending it to an unverified address.
+    // Resolves an alias or forwarded port to the node's own address. Then waits until that address is verified as part of the
+    // client's cluster, or another member can forward the message.
     private async Task<(string Address, Membership Membership)> ResolveAsync(
         string node,
         object message,
@@ -187,7 +188,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
                     name = found.ToString();
                 }
                 var membership = connection.Membership;
-                // Until the client has chosen its cluster, a forwarded seed is only asked for its status.
+                // With port forwarding, send only status requests until the client has determined which cluster it belongs to.
                 if (peers.HasForwardedPeers && membership.Limits is null && message is not StatusRequest)
                     continue;
                 if (!membership.Unverified.Contains(name) || ShouldForward(message, name, membership))

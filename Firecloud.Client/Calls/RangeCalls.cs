@@ -16,7 +16,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientOptions options, ClientLog log)
 {
     private const int HedgeDelayMs = 250;
-    private const int BulkHedgeDelayMs = 1000; // Replicas delay bulk reads on purpose, and a second attempt doubles their work.
+    private const int BulkHedgeDelayMs = 1000; // Long, because replicas throttle bulk reads and hedging doubles their work.
     private const int RetryDelayMs = 100;
     private const int PollIntervalMs = 25; // The interval at which a waiting call checks the nodes and its deadlines.
 
@@ -56,7 +56,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
         return response;
     }
 
-    /// <summary>Records that no node has a quorum, and returns true if that has been so for the whole grace period.</summary>
+    /// <summary>Records that no node has a quorum, and returns true if this outage has outlasted the grace period.</summary>
     public bool OnNoQuorum(long nowMs)
     {
         lock (_noQuorumLock)
@@ -69,7 +69,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
         }
     }
 
-    /// <summary>Refuses all pending and future requests, and removes the channels from the actor system.</summary>
+    /// <summary>Refuses all pending and future requests, and unregisters the reply channels from the actor system.</summary>
     public void Close()
     {
         lock (_idleChannels)
@@ -171,7 +171,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
         return new Attempt(channel, channel.SendAsync(new Frame(bytes)), NowMs + timeoutMs);
     }
 
-    // Releases the channel of an attempt that has a response or has timed out.
+    // Ends an attempt that has received a response or timed out, and releases its reply channel.
     private RangeResponse End(Attempt attempt)
     {
         var (channel, frame, _) = attempt;
@@ -199,7 +199,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     {
         lock (_idleChannels)
         {
-            // The most recently used channel is taken, because the transport caches only a few actor paths.
+            // Reuse the most recently used reply channel, because the transport caches only a few actor paths.
             if (_idleChannels.FindLastIndex(c => c.Node == node) is >= 0 and var index)
             {
                 var channel = _idleChannels[index];
@@ -220,6 +220,6 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
 
     private sealed record Attempt(ReplyChannel Channel, Task<Frame> Response, long DeadlineMs);
 
-    // A node that is tried first for a few seconds, so that the following pages do not wait for a failed node again.
+    // A node to try first for the next few seconds, so that later range requests do not wait for a failed node again.
     private sealed record Preference(string Node, long UntilMs);
 }

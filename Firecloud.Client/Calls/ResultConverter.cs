@@ -22,7 +22,7 @@ internal static class ResultConverter
             _ => GetFailure(result),
         };
 
-    /// <summary>Converts a result to the three-way result type.</summary>
+    /// <summary>Converts an operation result to the public result type, which is done, refused or unknown.</summary>
     public static FirecloudResult<T> ToResult<T>(in OperationResult result, Func<OperationResult, T> getValue) =>
         GetFailure(result) is { } failure ? FirecloudResult<T>.From(failure) : new Done<T>(getValue(result));
 

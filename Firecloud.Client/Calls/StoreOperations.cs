@@ -57,7 +57,9 @@ internal sealed class StoreOperations
 
     public ClientLog Log { get; }
 
-    /// <summary>Gets the flow to which a local node charges the operations on keys, or null for the local application.</summary>
+    /// <summary>
+    /// Gets the fair-queuing flow that an embedded node charges for key operations, or null to charge the local application.
+    /// </summary>
     public Flow? Flow { get; }
 
     /// <summary>Gets the timeout of one call.</summary>
@@ -85,16 +87,18 @@ internal sealed class StoreOperations
         _ = system.WhenTerminated.ContinueWith(_ => OnSystemTerminatedAsync(), TaskScheduler.Default);
     }
 
-    /// <summary>Returns a view that shares the connection and has another timeout.</summary>
+    /// <summary>Returns a view of this instance that shares its connection but uses a different timeout.</summary>
     public StoreOperations WithTimeout(TimeSpan timeout) => new(this, timeout, Flow);
 
-    /// <summary>Returns a view that shares the connection and charges its operations on keys to a flow.</summary>
+    /// <summary>
+    /// Returns a view of this instance that shares its connection but charges key operations to the given fair-queuing flow.
+    /// </summary>
     public StoreOperations WithFlow(Flow flow) => new(this, Timeout, flow);
 
     /// <exception cref="ObjectDisposedException">The instance is closed.</exception>
     public void ThrowIfClosed()
     {
-#pragma warning disable CA1513 // The error names the public type, which is in a higher layer.
+#pragma warning disable CA1513 // The exception must name FirecloudClient, which this layer must not reference.
         if (!IsOpen)
             throw new ObjectDisposedException("Firecloud.Client.FirecloudClient");
 #pragma warning restore CA1513

@@ -30,7 +30,7 @@ internal class TaskCall<T>(
     /// <summary>Gets a task that completes with the result of the call.</summary>
     public Task<T> Task => _completion.Task;
 
-    /// <summary>Starts the call, whose key is valid.</summary>
+    /// <summary>Submits the call to the store. The key must already have been validated.</summary>
     public virtual void Submit(IStore store) => store.Submit(this);
 
     protected override void SetResult(in OperationResult result)

@@ -11,8 +11,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client.Calls;
 
 /// <summary>
-/// Receives each read of a transaction as it arrives, and returns the result to keep. A server uses it to discard values that it
-/// has no memory for. It can run on any thread, and must not block or throw.
+/// Intercepts each read result of a transaction, and returns the result to keep. A server uses the filter to discard values that
+/// exceed its memory budget. The filter can run on any thread, and must not block or throw.
 /// </summary>
 internal delegate OperationResult ReadFilter(Key key, OperationResult result);
 
@@ -26,7 +26,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
 {
     private const int PageCacheBytes = 8 << 20;
 
-    /// <summary>Gets the state that the transactions and the readers of trees share.</summary>
+    /// <summary>Gets the state that this client's transactions and B-tree readers share.</summary>
     public TransactionContext Context { get; } =
         new(
             () => TimeProvider.System.MonotonicMs(),
@@ -38,7 +38,9 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             Pages = new PageCache(PageCacheBytes),
         };
 
-    /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
+    /// <summary>
+    /// Gets the cluster's size limits. They are always known inside the callback of a transaction that has at least one key.
+    /// </summary>
     public SizeLimits Limits => Context.Limits;
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
@@ -54,9 +56,11 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// with a newer one. If it throws, nothing is written and the task faults with the exception.
     /// </param>
     /// <param name="timeout">The time in which the transaction must produce its result.</param>
-    /// <param name="flow">The flow to which an embedded node charges the operations, or null for the local application.</param>
-    /// <param name="cancellationToken">A token that refuses the transaction unless its commit has been sent.</param>
-    /// <param name="priority">The priority of an earlier transaction that this one repeats, or null.</param>
+    /// <param name="flow">
+    /// The fair-queuing flow that an embedded node charges for the operations, or null to charge the local application.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has already been sent.</param>
+    /// <param name="priority">The priority to inherit if this transaction retries an earlier one, and otherwise null.</param>
     /// <param name="filter">The filter for the reads, or null to keep all values.</param>
     /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
@@ -80,14 +84,19 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         return result.Task;
     }
 
-    /// <summary>Sends the requests of a state machine phase by phase, without calling an evaluation function.</summary>
+    /// <summary>
+    /// Runs a state machine by sending the requests of each phase in turn. No transaction callback is involved.
+    /// </summary>
     public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
     {
         foreach (var phase in phases)
             phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Returns the refusal if the client cannot use a key, or null. A node must have responded.</summary>
+    /// <summary>
+    /// Returns a refusal if the client cannot use a key, and otherwise null. Call this method only after a node has reported the
+    /// size limits and the client's rights.
+    /// </summary>
     public OperationResult? Validate(Key key, bool mayWrite)
     {
         var rights = connection.Rights;
@@ -132,7 +141,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     await EvaluateAsync().ConfigureAwait(false);
                     continue;
                 }
-                // Release the locks through a new flow of the same user, because the caller's flow may have been closed.
+                // Charge the lock releases to a new fair-queuing flow for the same user, because the caller's flow may be closed.
                 var phaseFlow =
                     flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
                         ? new Flow(flow.Principal)
@@ -140,7 +149,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 if (filter is not null && phase.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
                     phase.Filter = filter.Invoke;
                 var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
-                // Complete the caller's task only after sending, so that its next request is queued behind the lock releases.
+                // Complete the caller's task only after sending the lock releases, so that the caller's next request follows
+                // them.
                 if (transaction.Result is { } early && !Context.IsThrottled)
                     result.TrySetResult(early);
                 phase.Results = await sending.ConfigureAwait(false);
