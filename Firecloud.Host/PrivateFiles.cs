@@ -29,8 +29,8 @@ internal static class PrivateFiles
     }
 
     /// <summary>
-    /// Creates a directory that only the current user can access, unless the directory exists. Nothing is created in a directory
-    /// of another user, such as the home directory that sudo has preserved.
+    /// Creates a directory that only the current user can access, unless the directory exists. Nothing is created inside a
+    /// directory that another user owns, for example when sudo has left HOME unchanged.
     /// </summary>
     /// <param name="path">The full path of the directory. At most the last two components are created.</param>
     /// <returns>True if the directory is private, and the directory and its parent belong to the current user.</returns>

@@ -1,14 +1,17 @@
 // A client command spends most of its time loading types and compiling methods. The runtime can record these methods in a profile
 // (System.Runtime.ProfileOptimization), and prepares them on another core during the next run.
 //
-// The runtime overwrites the profile in place and may crash on a damaged one. Each process therefore renames the profile to a
-// name of its own, and renames the new profile back when it is complete. A profile that causes a crash is never used again.
+// The runtime overwrites the profile in place and may crash on a corrupt one. Each process therefore moves the profile to a
+// private path, and moves the new recording back only when it is complete. A profile that causes a crash is never used again.
 using System.Runtime;
 using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host;
 
-/// <summary>Replays and records the startup profile of a command. Disposal stores the profile in the user's cache.</summary>
+/// <summary>
+/// Speeds up a command's startup by replaying its JIT profile, and records a new profile. Disposing the instance saves the new
+/// profile in the user's cache directory.
+/// </summary>
 /// <remarks>The profile only affects speed, so all file errors are ignored. It contains no keys, values or secrets.</remarks>
 internal sealed class StartupProfile : IDisposable
 {
@@ -19,7 +22,7 @@ internal sealed class StartupProfile : IDisposable
     private StartupProfile(string path, Action<string?> useProfile) =>
         (_sharedPath, _ownPath, _useProfile) = (path, $"{path}.{Path.GetRandomFileName()}", useProfile);
 
-    /// <summary>Starts the profile of a command. Call this method at most once per process.</summary>
+    /// <summary>Starts replaying and recording a command's JIT profile. Call this method at most once per process.</summary>
     /// <returns>The profile, or null if the user has no private cache directory or the operating system is not Linux.</returns>
     public static StartupProfile? Start(string command) => Start(command, Environment.GetEnvironmentVariable, UseProfile);
 
@@ -27,7 +30,8 @@ internal sealed class StartupProfile : IDisposable
     /// <param name="command">The name of the command.</param>
     /// <param name="getVariable">A function that returns the value of an environment variable.</param>
     /// <param name="useProfile">
-    /// An action that reads the profile at a path and starts recording. For null, it writes the recording to that path.
+    /// An action that replays the profile at the given path and starts recording. When called with null, it stops recording and
+    /// writes the new profile to the earlier path.
     /// </param>
     internal static StartupProfile? Start(string command, Func<string, string?> getVariable, Action<string?> useProfile)
     {

@@ -84,7 +84,7 @@ internal static class Prerequisites
             _ => throw new ArgumentOutOfRangeException(nameof(need)),
         };
 
-    // The trial container uses the host's root file system, so it needs no image.
+    // Checks that a container can be started. The container uses the host's root file system, so it needs no image.
     private static string? CheckContainers()
     {
         var runtime = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Containers/oci-runtime.py");
@@ -99,7 +99,7 @@ internal static class Prerequisites
             ? null
             : "No font is installed.";
 
-    // Building the tests does not restore the compiler's package.
+    // Looks for the Native AOT compiler in the NuGet cache, because building the tests does not restore that package.
     private static string? CheckAotCompiler()
     {
         var architecture = RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant();

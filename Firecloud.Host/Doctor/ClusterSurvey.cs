@@ -26,7 +26,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// <summary>Gets the status from which <see cref="Members"/> was taken, or null if no node responded.</summary>
     public NodeStatus? Newest { get; init; }
 
-    /// <summary>Gets the cells, or null if the cluster has never grown or the survey ended early.</summary>
+    /// <summary>Gets an overview of the cluster's cells, or null if no cell was ever added or the survey ended early.</summary>
     public CellOverview? Cells { get; init; }
 
     /// <summary>Gets the statuses of the nodes that responded.</summary>
@@ -50,8 +50,8 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     ) => RunAsync(client, seeds, timeout, isSufficient, includesOtherCells: true, cancellationToken);
 
     /// <summary>
-    /// Runs a survey that can be limited to the cells of the specified nodes. Members of other cells are then listed as not
-    /// responding.
+    /// Runs a survey. If <paramref name="includesOtherCells"/> is false, only the cells of the seed nodes are queried, and the
+    /// members of other cells are listed as not responding.
     /// </summary>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
@@ -120,7 +120,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         };
     }
 
-    /// <summary>Omits the nodes that do not respond and that are known not to be members.</summary>
+    /// <summary>Returns a copy of the survey without the nodes that are both unresponsive and known not to be members.</summary>
     public ClusterSurvey WithoutFormerMembers()
     {
         var listed = Cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];

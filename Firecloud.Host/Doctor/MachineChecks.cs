@@ -45,8 +45,8 @@ internal static class MachineChecks
         return (findings, isRunning);
     }
 
-    // An unassigned spare node listens only on its HTTP port. Skipping certificate validation is safe, because the probe sends no
-    // credentials.
+    // Probes over HTTP, because a spare that is waiting to be assigned to a cell listens only on its HTTP port. Skipping
+    // certificate validation is safe, because the probe sends no credentials.
     private static async Task<bool> IsWaitingSpareAsync(NodeSettings settings)
     {
         if (settings is not { Join: not null, Http: { } listen })

@@ -72,7 +72,7 @@ internal static class StartupChecks
             }
             catch (SocketException e) when (isRunning && e.SocketErrorCode == SocketError.AddressAlreadyInUse)
             {
-                // A running node holds its own ports.
+                // The port is expected to be in use, because the node that is being checked is already running.
             }
             catch (Exception e)
             {

@@ -5,7 +5,8 @@ namespace Firecloud.Host.Doctor;
 /// <summary>Reports certificates and revocation lists that have expired or expire soon.</summary>
 internal static class TlsChecks
 {
-    // The alerts in deploy/prometheus-alerts.yml use the same periods. Revocation lists are often valid for only a few days.
+    // How long before expiry a warning is reported, matching the alerts in deploy/prometheus-alerts.yml. The period is shorter
+    // for revocation lists, which are often valid for only a few days.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(14);
     private static readonly TimeSpan RevocationListNotice = TimeSpan.FromHours(12);
 

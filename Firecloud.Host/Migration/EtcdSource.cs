@@ -92,7 +92,7 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 break;
             case (2, "kvs", JsonTokenType.EndObject):
                 byte[] key = [.. prefix, .. _entry.Key ?? throw CreateError($"Entry {_keys + 1} has no key.")];
-                // etcd omits an empty value.
+                // Default to an empty value, because etcd omits the value field from the JSON when it is empty.
                 records.Add(new(new(key, _entry.Value ?? [], RecordVersion.None, 0), _entry.HasLease ? LeaseError : null));
                 (_entry, _keys) = (default, _keys + 1);
                 break;

@@ -70,7 +70,8 @@ internal sealed class RedisKeys : ITransferTarget
                 Send("UNLINK", record.Key, []);
             var (command, arguments) = CreateWrite(record);
             Send(command, record.Key, arguments);
-            // Set the expiration last. If the key expired between two chunks, the later chunk would recreate it.
+            // Set the expiration only after a collection's last chunk. If the key expired between two chunks, the later chunk
+            // would recreate it.
             if (record.ExpiresAt != 0 && record.EndOffset == record.Count)
                 Send("PEXPIREAT", record.Key, [record.ExpiresAt]);
             await AdvanceAsync(step, record.KeyCount, record.Size);

@@ -12,7 +12,10 @@ namespace Firecloud.Host.Migration;
 /// <summary>A database of a Redis server, and the prefix that its keys have in Firecloud.</summary>
 internal sealed record RedisDatabase(int Number, byte[] Prefix);
 
-/// <summary>The options that describe a Redis server. No error message quotes the URL, because it may have a password.</summary>
+/// <summary>
+/// Defines the command-line options for connecting to a Redis server. Error messages never quote the URL, because it may contain
+/// a password.
+/// </summary>
 internal static class RedisOptions
 {
     private const int DefaultPort = 6379;

@@ -108,7 +108,8 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
             : [];
     }
 
-    // The chunks are buffered, because each one carries the total element count, which is known only after the last page.
+    // Buffers the whole collection before returning its chunks, because every chunk must include the total element count, which
+    // is known only after all elements have been read.
     private async Task<IEnumerable<SourceRecord>> ReadCollectionAsync(KeyInfo key, CollectionType type)
     {
         var (chunks, count, isReturned) = (new Spool(), 0L, false);
@@ -165,7 +166,8 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         }
     }
 
-    // A scan can repeat an element. The digest and the tree builder both keep only its last value.
+    // A Redis scan can return an element more than once. Duplicates are harmless, because both importing and verifying a
+    // collection use only the last value of each element.
     private async IAsyncEnumerable<(byte[] Name, byte[] Value)[]> ReadPagesAsync(KeyInfo key, CollectionType type)
     {
         if (key.Bytes <= PageBytes)
@@ -190,8 +192,8 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         } while (cursor != "0");
     }
 
-    // Returns a record without a value, or null if the key no longer exists. The expiration is read after the value, so that a
-    // collection that expires between two pages is omitted instead of truncated.
+    // Reads a key's expiration into a record that has no value, or returns null if the key no longer exists. Call this after
+    // reading the value, so that a collection that expires while it is being read is omitted instead of truncated.
     private async Task<BackupRecord?> ReadExpiryAsync(KeyInfo key)
     {
         var expiry = SendAsync(session.HasExpireTime ? "PEXPIRETIME" : "PTTL", key.Name);

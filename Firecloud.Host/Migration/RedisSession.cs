@@ -16,7 +16,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     private string? _runId;
     private string? _evictedKeys;
 
-    /// <summary>Gets the initial number of keys in each database that is not empty.</summary>
+    /// <summary>Gets the key count of each non-empty database at the time the session connected.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
 
     public bool HasExpireTime { get; private set; }
@@ -110,8 +110,8 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         $"Redis at {EndPointCollection.ToString(options.EndPoints[0])}: "
         + (options.Password is [_, ..] password ? message.Replace(password, "***", StringComparison.Ordinal) : message);
 
-    // Probes for a command, because the version of a Redis fork does not identify its features. A call without arguments needs no
-    // ACL permission.
+    // Checks whether the server supports a command by calling it, because a Redis fork's version number does not identify its
+    // features. The call has no arguments, so it needs no ACL permission.
     private async Task<bool> HasCommandAsync(string command)
     {
         try

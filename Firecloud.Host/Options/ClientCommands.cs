@@ -6,7 +6,7 @@ using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Options;
 
-/// <summary>Provides the options and the connection of the commands that act as a client of a cluster.</summary>
+/// <summary>Provides the shared options and connection setup for the CLI commands that act as cluster clients.</summary>
 internal static class ClientCommands
 {
     public static readonly Option<string[]> NodesOption = new("--node")

@@ -10,7 +10,7 @@ namespace Firecloud.Host.Options;
 
 /// <summary>The nodes and secrets that a client command uses unless its options specify others.</summary>
 /// <param name="Nodes">The addresses of the nodes to contact first.</param>
-/// <param name="Secrets">The member secrets of a node's configuration, newest first.</param>
+/// <param name="Secrets">The cluster secrets from a node's configuration, newest first.</param>
 internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
 {
     private const string InstalledFile = "/etc/firecloud/firecloud.conf";
@@ -22,10 +22,11 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
         HelpName = "FILE",
     };
 
-    // The file is read once, so that a command runs with the values that the parser has validated.
+    // Caches the defaults per command, so that the configuration file is read only once and the command runs with the same values
+    // that the parser validated.
     private static readonly ConditionalWeakTable<CommandResult, ConnectionDefaults> Cache = [];
 
-    /// <summary>Gets the addresses of the local cluster.</summary>
+    /// <summary>Gets the node addresses of the local development cluster.</summary>
     public static string[] LocalNodes => field ??= new LocalCluster().Members;
 
     /// <summary>Gets a value indicating whether the configuration allows unencrypted traffic between machines.</summary>
@@ -34,7 +35,9 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
     /// <summary>Gets a value indicating whether the nodes come from a configuration, which may list former members.</summary>
     public bool UsesConfiguredNodes { get; init; }
 
-    /// <summary>Gets a value indicating whether the configuration accepts the derived client secret.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the configuration accepts the client secret that is derived from the cluster secret.
+    /// </summary>
     public bool AcceptsDerivedSecret { get; init; }
 
     /// <summary>Gets the reason why the configuration cannot be used, or null.</summary>
@@ -43,7 +46,10 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
     /// <summary>Returns the defaults for a parsed command.</summary>
     public static ConnectionDefaults For(CommandResult command) => Cache.GetValue(command, Read);
 
-    /// <summary>Reads the configuration of this machine's node, if there is one and the command addresses its cluster.</summary>
+    /// <summary>
+    /// Reads the defaults from the node configuration that is installed on this machine, if any. That configuration is ignored if
+    /// the user specified only nodes that it does not list.
+    /// </summary>
     /// <param name="file">The path at which a node's configuration is installed.</param>
     /// <param name="nodes">The nodes that the user has specified, or null.</param>
     public static ConnectionDefaults ReadInstalled(string file, string[]? nodes)
@@ -72,7 +78,7 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
         var nodes = GetTokens(command, "--node");
         if (GetTokens(command, ConfigOption.Name) is not [var file, ..])
             return ReadInstalled(InstalledFile, nodes ?? GetNodesFromEnvironment());
-        // The doctor command has its own --config option, with which it contacts no node.
+        // The doctor command defines a different --config option, which runs only local checks and needs no connection settings.
         if (!command.Command.Options.Contains(ConfigOption))
             return new(LocalNodes, []);
         var defaults = ReadSettings(file) with { UsesConfiguredNodes = nodes is null };
@@ -131,7 +137,8 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
         }
     }
 
-    // Reads tokens instead of values, because the default value of --node depends on the result.
+    // Returns an option's raw tokens. Reading the parsed value would recurse, because the default value of --node is computed
+    // with this method.
     private static string[]? GetTokens(CommandResult command, string name) =>
         command.Children.OfType<OptionResult>().FirstOrDefault(o => o.Option.Name == name && o.Tokens.Count > 0) is { } option
             ? [.. option.Tokens.Select(token => token.Value)]

@@ -33,7 +33,10 @@ internal static class JoinOptions
         command.Options.Add(Zone);
     }
 
-    /// <summary>Returns true if the command line describes a spare, which needs no other source of settings.</summary>
+    /// <summary>
+    /// Returns true if <c>--address</c> or <c>--join</c> is specified. These options start a spare node, which needs no
+    /// configuration file.
+    /// </summary>
     public static bool IsSpare(ParseResult parseResult) =>
         parseResult.GetValue(Address) is not null || parseResult.GetValue(Join) is [_, ..];
 

@@ -24,7 +24,8 @@ internal static partial class EnvironmentSettings
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
-        // Most client commands have no such variable, and start faster without parsing the defaults.
+        // Check for misspellings only if a variable name contains "security". The check parses the default settings, which would
+        // slow down the startup of every client command.
         if (all.Exists(v => v.Key.Contains("security", StringComparison.OrdinalIgnoreCase)))
             RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
         return

@@ -74,7 +74,8 @@ internal sealed class LocalCluster(int portOffset = 0)
         }
         catch (SocketException e)
         {
-            // Windows denies access to the port ranges that Hyper-V reserves. The starting node reports any other error.
+            // AccessDenied also counts as a busy port, because Windows returns it for the ports that Hyper-V reserves. Other
+            // errors are left for the node to report at startup.
             return e.SocketErrorCode is not (SocketError.AddressAlreadyInUse or SocketError.AccessDenied);
         }
     }

@@ -37,7 +37,7 @@ internal static partial class Printer
     /// <summary>Formats a number with a singular or plural noun, for example "1 key" or "2 keys".</summary>
     public static string FormatCount(long number, string singularNoun) => $"{number} {singularNoun}{(number == 1 ? "" : "s")}";
 
-    /// <summary>Prints the whole value of a key. Only one chunk of a tree is in memory at a time.</summary>
+    /// <summary>Prints the whole value of a key. A large collection is streamed one chunk at a time.</summary>
     public static async Task<int> PrintValueAsync(CollectionReader reader, bool json, bool raw)
     {
         var (entry, isFirst) = (ResultConverter.ToEntry(reader.State), true);
@@ -48,7 +48,7 @@ internal static partial class Printer
         {
             if (json)
             {
-                // Each chunk has its own line, because a later chunk may need Base64.
+                // Print each chunk as a separate JSON line, because a later chunk may need Base64 even if this one does not.
                 entry = ResultConverter.ToEntry(reader.State)!;
                 var content = ValueFormat.ToJsonProperties(type, elements);
                 PrintResult(json, 0, "", [("found", true), .. content, ("count", entry.Count), ("version", $"{entry.Version}")]);

@@ -43,7 +43,7 @@ internal static class ProgressBar
         return $"{value.Step}: {string.Join(", ", parts.OfType<string>())}";
     }
 
-    /// <summary>Prints the progress at an interval that suits a log. A short operation prints nothing.</summary>
+    /// <summary>Prints progress lines infrequently enough for a log file. A short operation prints nothing.</summary>
     private sealed class LineReporter : IProgress<BulkProgress>
     {
         private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);

@@ -33,7 +33,9 @@ internal sealed class NodeService(
     /// <summary>Gets the running node, or null if the node has not started yet or is a spare.</summary>
     public FirecloudNode? Node => _node ?? _spare?.Node;
 
-    /// <summary>Reloads the credentials. A node that is still starting loads them by itself.</summary>
+    /// <summary>
+    /// Reloads the credentials. A node that is still starting is skipped, because it loads them during startup.
+    /// </summary>
     public void Reload()
     {
         _spare?.Reloader.Reload(source);
@@ -64,7 +66,7 @@ internal sealed class NodeService(
     public async Task StopAsync(CancellationToken cancellationToken)
     {
         if (_spare is { Completion.IsFaulted: true })
-            await _spare.Completion; // Reports why the data node could not start.
+            await _spare.Completion; // Rethrows the error that stopped the spare from starting as a member.
         // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because the
         // .NET client or the node that forwarded a request retries it on another node.
         if (_system is { WhenTerminated.IsCompleted: false })
@@ -74,7 +76,7 @@ internal sealed class NodeService(
     /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
     public async ValueTask DisposeAsync()
     {
-        // The container disposes this service twice, because it is registered under two types.
+        // The dependency injection container disposes this service twice, because it is registered under two types.
         if (Interlocked.Exchange(ref _spare, null) is { } spare)
             await spare.DisposeAsync();
         if (_servers is not null)

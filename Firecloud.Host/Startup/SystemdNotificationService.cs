@@ -38,7 +38,7 @@ internal sealed class SystemdNotificationService(NodeService node) : BackgroundS
         {
             try
             {
-                if (node.Node is { } running) // A spare has no data node to check.
+                if (node.Node is { } running) // Node is null for an unassigned spare, so there is nothing to check.
                     await running.StatusAsync(interval);
                 TryNotify(systemd, WatchdogKeepAlive);
             }

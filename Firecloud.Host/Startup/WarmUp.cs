@@ -52,8 +52,8 @@ internal static class WarmUp
         node.IsWarmingUp = false;
     }
 
-    // The other members announce their ballots when they connect. Until then, this node would execute the writes of clients under
-    // outdated ballots, and their retries could have unknown outcomes.
+    // Waits for the other members to connect and announce their ballots. Otherwise, this node could execute client writes with
+    // outdated ballots, and retries of those writes could end with unknown outcomes.
     private static async Task WaitForMembersAsync(FirecloudNode node)
     {
         try

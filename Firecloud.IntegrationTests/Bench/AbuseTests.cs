@@ -5,7 +5,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>Tests the parts of the abuse benchmark whose failure would silently weaken an attack.</summary>
+/// <summary>
+/// Tests the abuse benchmark's simulated attackers, where a bug would weaken an attack without causing an error.
+/// </summary>
 public sealed class AbuseTests
 {
     [Theory]

@@ -119,7 +119,8 @@ public sealed class LoadTests
     [Fact]
     public async Task OpenLoopGenerator_counts_every_refusal_when_calls_fail_synchronously_behind_the_schedule()
     {
-        // The rate is unreachable, so a call is always due. Sending it from the previous completion would overflow the stack.
+        // The target rate is too high to reach, so the next call is always overdue. If the generator started each call from the
+        // previous call's completion callback, the stack would overflow.
         var outcomes = new OutcomeCounts();
         using var window = new MeasurementWindow { Outcomes = outcomes };
         var store = new RefusingStore(expectedCalls: 200_000);

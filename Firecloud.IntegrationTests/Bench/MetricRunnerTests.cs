@@ -44,7 +44,7 @@ public sealed class MetricRunnerTests
     }
 
     [Fact]
-    public void Suite_selects_the_checks_together_with_the_targets_and_rejects_an_unknown_ID()
+    public void Suite_selection_by_ID_includes_targets_and_error_checks_and_rejects_an_unknown_ID()
     {
         var suite = AbuseBench.Suite;
 

@@ -7,13 +7,13 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>Tests the key layout, the verification of results and the targets of the range benchmark.</summary>
+/// <summary>Tests the range benchmark's key layout, result verification and performance targets.</summary>
 public sealed class RangesTests
 {
     [Theory]
     [InlineData(1003)]
     [InlineData(250_000)]
-    public void PrefixedKeys_prefix_matches_exactly_its_keys_when_the_keys_ascend(int count)
+    public void PrefixedKeys_are_sorted_and_each_prefix_matches_exactly_its_key_range(int count)
     {
         string[] keys = [.. Enumerable.Range(0, count).Select(PrefixedKeys.Data.KeyText)];
         Assert.True(keys.Zip(keys.Skip(1)).All(pair => string.CompareOrdinal(pair.First, pair.Second) < 0));
@@ -46,7 +46,7 @@ public sealed class RangesTests
     }
 
     [Fact]
-    public void RangesBench_judges_each_size_against_etcd_and_the_largest_against_the_smallest()
+    public void RangesBench_compares_each_data_set_with_etcd_and_the_largest_data_set_with_the_smallest()
     {
         var rows = RangesBench.Suite.SelectRows(RangesBench.Suite.Defaults with { Keys = 100_000 }, only: null);
         Sample etcd = Create(read: 2, watch: 1, rate: 1000);

@@ -7,7 +7,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>Tests how the benchmark report judges its rows, and the sections that it writes to the documentation.</summary>
+/// <summary>
+/// Tests how the benchmark report compares results with their targets, and the documentation sections that it generates.
+/// </summary>
 public sealed class ReportTests
 {
     private static readonly Metric Ours = LoadMetrics.Run(Contenders.Disk.Owner, LoadMetrics.Puts);
@@ -56,7 +58,7 @@ public sealed class ReportTests
     [Theory]
     [InlineData(double.NaN)]
     [InlineData(0)]
-    public void Report_fails_when_one_run_of_the_reference_has_no_result(double value)
+    public void Report_fails_when_one_run_of_the_baseline_store_has_no_result(double value)
     {
         var row = Row.Ratio("a", Ours, Theirs, min: 1);
         var report = CreateReport([row], [2, 2, 2], [1, 1, value]);
@@ -85,7 +87,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void Summary_names_the_node_role_and_is_complete_with_only_the_results_suite()
+    public void Summary_names_the_node_role_and_has_no_missing_values_when_only_ResultsBench_has_run()
     {
         var rows = ResultsBench.Suite.SelectRows(ResultsBench.Suite.Defaults, only: null);
         var samples = rows.SelectMany(row => row.Metrics).Distinct().ToDictionary(m => m, _ => ToSamples([1000, 3000, 2000]));

@@ -57,6 +57,6 @@ public sealed class RespLoadTests
     }
 
     [Fact]
-    public void Dataset_has_the_keys_of_redis_benchmark_when_values_have_the_default_size() =>
+    public void Dataset_uses_the_redis_benchmark_key_format_when_values_have_the_default_size() =>
         Assert.Equal("key:000000000042", new Dataset(Workload.DefaultBytes).KeyText(42));
 }

@@ -13,10 +13,10 @@ public class BankCheckerTests
     public static TheoryData<string> Reads => [".NET audits", "Redis audits", "backups", "final reads"];
 
     [Fact]
-    public void Run_passes_when_every_total_is_correct() => Assert.Empty(CreateRun().Problems);
+    public void BankChecker_passes_when_every_total_balance_is_correct() => Assert.Empty(CreateRun().Problems);
 
     [Theory, MemberData(nameof(Reads))]
-    public void Run_fails_when_one_read_has_a_wrong_total(string kind)
+    public void BankChecker_fails_when_one_read_has_a_wrong_total_balance(string kind)
     {
         var checker = CreateRun();
         checker.AddBalances(kind, ["1000", "999"]);
@@ -27,7 +27,7 @@ public class BankCheckerTests
     }
 
     [Fact]
-    public void Run_fails_when_an_account_is_missing_although_the_total_is_correct()
+    public void BankChecker_fails_when_an_account_is_missing_although_the_total_is_correct()
     {
         var checker = CreateRun();
         checker.AddBalances(BankChecker.Backups, ["2000", null]);
@@ -35,7 +35,7 @@ public class BankCheckerTests
     }
 
     [Theory, MemberData(nameof(Reads)), InlineData(".NET transfers"), InlineData("Redis transfers")]
-    public void Run_fails_when_one_kind_of_operation_never_succeeds(string kind)
+    public void BankChecker_fails_when_one_kind_of_operation_never_succeeds(string kind)
     {
         var checker = CreateRun(without: kind);
         checker.AddError(kind, "no quorum");
@@ -54,7 +54,7 @@ public class BankCheckerTests
         Assert.Equal(passes, checker.Problems.Count == 0);
     }
 
-    // Each protocol has one counter, which is named after it.
+    // Creates a checker with a valid history. Each client protocol has one transfer counter, named after the protocol.
     private static BankChecker CreateRun(string without = "")
     {
         var checker = new BankChecker(accounts: 2);

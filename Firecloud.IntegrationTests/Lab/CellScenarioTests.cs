@@ -5,11 +5,11 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Tests the selection and the evaluation of the scenarios with cells, without starting any nodes.</summary>
+/// <summary>Tests how the multi-cell fault scenarios are selected and evaluated, without starting any nodes.</summary>
 public class CellScenarioTests
 {
     [Fact]
-    public void Every_scenario_with_cells_can_be_selected_and_is_listed_in_the_documentation()
+    public void Every_multi_cell_scenario_can_be_selected_and_is_listed_in_the_documentation()
     {
         var page = File.ReadAllText(Path.Combine(Command.Root, "docs", "internals", "fault-injection.md"));
 

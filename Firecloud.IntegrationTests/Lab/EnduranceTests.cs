@@ -44,7 +44,7 @@ public class EnduranceTests
     [InlineData(null, 9, false)]
     [InlineData("v", 13, false)]
     [InlineData("other", 9, false)]
-    public void Session_must_have_its_value_only_until_it_expires(string? value, int second, bool isValid) =>
+    public void Session_key_must_be_readable_before_it_expires_and_absent_afterwards(string? value, int second, bool isValid) =>
         Assert.Equal(
             isValid,
             new Session("k", "v", TimeSpan.FromSeconds(10), At(0), At(2)).CheckRead(value, At(second), At(second)) is null
@@ -68,7 +68,7 @@ public class EnduranceTests
     }
 
     [Fact]
-    public void Lock_checker_finds_two_holders_and_a_repeated_token()
+    public void Lock_checker_detects_concurrent_holders_and_a_reused_fencing_token()
     {
         using var lost = new CancellationTokenSource();
         var checker = new LockChecker();

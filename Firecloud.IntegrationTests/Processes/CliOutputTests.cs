@@ -23,11 +23,11 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Get_command_stores_a_startup_profile_and_prints_the_same_result_with_it()
+    public async Task Get_command_saves_a_startup_profile_and_prints_the_same_result_when_reusing_it()
     {
         await cli.Client.PutAsync("profiled", "v");
         var result = await cli.RunAsync("export XDG_CACHE_HOME=$PWD; $FC get profiled && $FC get profiled && ls firecloud");
-        // The runtime records no profile on a machine with one core.
+        // The .NET runtime does not record a startup JIT profile on a single-core machine.
         var files = Environment.ProcessorCount > 1 ? "get.profile\n" : "";
         Assert.Equal((0, $"v\nv\n{files}", ""), (result.ExitCode, result.Output, result.Errors));
     }

@@ -13,9 +13,9 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]
-    public async Task Locks_lists_every_lock_when_there_are_several_pages()
+    public async Task Locks_command_lists_every_lock_when_the_results_span_several_pages()
     {
-        // A page has at most 1,024 entries.
+        // Create enough locks for two pages of results. A page holds at most 1,024 entries.
         var names = Enumerable.Range(1000, 1100).Select(number => $"paged:{number}").ToList();
         foreach (var batch in names.Chunk(100))
             await Task.WhenAll(batch.Select(name => node.Client.PutAsync(StoreKey.ForLock(name), "me", TimeSpan.FromHours(1))));

@@ -32,7 +32,7 @@ public sealed class DevCommandTests
         Assert.Equal(5, second.ExitCode);
         Assert.Matches($@"(?s)UDP {_cluster.Members[0]}.*TCP {_cluster.HttpAddresses[3]}.*--port-offset \d+", second.Errors);
 
-        // The absence of kernel timers shows that the portable code runs.
+        // Verify that the Linux-specific code is disabled: only that code opens timerfd descriptors.
         if (OperatingSystem.IsLinux())
         {
             var files = await Command.RunAsync(Command.Program("ls", "-l", $"/proc/{dev.Id}/fd"));

@@ -34,7 +34,7 @@ public sealed class LockCommandTests
     }
 
     [Fact]
-    public async Task Holder_prints_the_holder_of_a_lock_and_unlock_breaks_the_lock()
+    public async Task Holder_command_prints_the_lock_holder_and_unlock_command_breaks_the_lock()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var redis = await cluster.ConnectAsync();

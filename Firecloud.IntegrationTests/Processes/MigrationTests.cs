@@ -136,7 +136,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
     }
 
     [ConditionalFact(Needs.Redis)]
-    public async Task RedisKeys_fails_instead_of_returning_a_part_of_the_keys()
+    public async Task RedisKeys_throws_instead_of_returning_an_incomplete_set_of_keys()
     {
         await using var server = await RealRedis.StartAsync("--rename-command", "PEXPIRETIME", "");
         await using var redis = await RespTestClient.ConnectAsync(server.Port);

@@ -9,7 +9,10 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>The test behind scripts/upgrade-test.sh. Without that script, the old build is the current one.</summary>
+/// <summary>
+/// Tests a rolling upgrade from an old build, which scripts/upgrade-test.sh supplies. When the test runs without that script, the
+/// current build also serves as the old build.
+/// </summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifetime
 {
@@ -147,7 +150,8 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
                 }
                 catch (Exception e) when (e is FirecloudException or IOException or System.Net.Sockets.SocketException)
                 {
-                    // A restart interrupts requests. CheckAsync requires each worker to succeed again.
+                    // Requests are expected to fail while a node restarts. CheckAsync verifies that each worker succeeds again
+                    // afterwards.
                 }
             }
         }

@@ -10,7 +10,9 @@ using YamlDotNet.RepresentationModel;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Tests unattended backups: the shipped schedules, retention, pipes and the metric.</summary>
+/// <summary>
+/// Tests unattended backups: the systemd and Kubernetes schedules, retention, streaming through pipes and the last-backup metric.
+/// </summary>
 public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;

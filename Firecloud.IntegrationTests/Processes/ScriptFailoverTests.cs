@@ -26,7 +26,7 @@ public sealed class ScriptFailoverTests(SharedCluster shared)
     {
         var cluster = await shared.HealthyAsync();
         var prefix = shared.NewKeyPrefix();
-        // A script commits one key with a compare-and-set, and two keys with a transaction.
+        // Cover both commit paths: a single-key script uses a compare-and-set, and a two-key script uses a transaction.
         string[][] keySets =
         [
             [$"{prefix}single"],

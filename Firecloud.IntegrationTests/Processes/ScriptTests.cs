@@ -40,7 +40,7 @@ public sealed class ScriptTests : IAsyncLifetime
     }
 
     [Fact, Trait("Category", "Soak")]
-    public async Task Launch_grows_the_cluster_by_a_cell_that_survives_a_restart_and_reuses_its_servers()
+    public async Task Launch_script_adds_a_cell_that_survives_a_restart_and_reuses_its_servers()
     {
         // Use a separate loopback address, because the added servers take the next higher ports, which other tests may use on
         // 127.0.0.1.
@@ -95,11 +95,12 @@ public sealed class ScriptTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Launch_script_waits_beyond_its_timeout_while_a_starved_server_makes_progress()
+    public async Task Launch_script_waits_beyond_its_timeout_while_a_CPU_starved_server_makes_progress()
     {
         (_servers, _launchTimeoutSeconds) = ([_servers[0]], "3");
         var launch = RunAsync("launch.sh");
-        // The throttle ends before the server responds or soon after, so that the status command itself does not time out.
+        // Throttle the server for longer than the launch timeout, but for at most 5 s, so that the status command that the script
+        // runs does not time out.
         await using (new ProcessThrottle(await WaitForServerProcessAsync(launch)))
             await Task.WhenAny(launch, Task.Delay(TimeSpan.FromSeconds(5)));
         AssertOutput(0, "The server is running", await launch);

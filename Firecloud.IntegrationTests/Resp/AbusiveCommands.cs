@@ -19,7 +19,7 @@ internal static partial class AbusiveCommands
     /// </summary>
     public static readonly string SlowPattern = $"*{new string('a', Glob.MaxWildcardBytes - 2)}b";
 
-    /// <summary>The commands that create the keys on which the generated commands operate, by key.</summary>
+    /// <summary>Maps each test key to the command that creates it. The generated commands operate on these keys.</summary>
     public static readonly Dictionary<string, string[]> Fixtures = new()
     {
         ["small"] = ["SET", "small", new string('a', 1024)],

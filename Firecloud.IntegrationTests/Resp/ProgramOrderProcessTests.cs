@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class ProgramOrderProcessTests(ITestOutputHelper output)
 {
     [ConditionalFact(Needs.Redis)]
-    public async Task MixedPipelineLoad_accepts_the_history_of_Redis()
+    public async Task MixedPipelineLoad_reports_no_violation_against_a_real_Redis_server()
     {
         await using var redis = await RealRedis.StartAsync();
         var load = new MixedPipelineLoad(_ => redis.Port, nodes: 1, Environment.TickCount);

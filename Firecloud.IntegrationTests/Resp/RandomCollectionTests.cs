@@ -10,11 +10,11 @@ public sealed class RandomCollectionTests
 {
     private const int CommandsPerPipeline = 10;
 
-    // A page of a collection has a quarter of this value size limit.
+    // The small value limit makes collections span many B-tree pages, because the page size is a quarter of that limit.
     private const string Settings = "firecloud { limits.value = 512, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
 
-    // A word in lower case is replaced with one of these choices. The members of the sorted set "l" all have the same score,
-    // because Redis defines ranges of names only for such sorted sets.
+    // Maps each lower-case placeholder in a command template to its possible values. All members of the sorted set "l" have the
+    // same score, because Redis defines lexicographic ranges only for such sets.
     private static readonly Dictionary<string, string[]> Choices = new()
     {
         ["s"] = ["s1", "s2", "s3"],
@@ -72,7 +72,8 @@ public sealed class RandomCollectionTests
             """.Split(',', StringSplitOptions.TrimEntries),
     ];
 
-    // For each type, the placeholder for its keys, and the commands that add elements and that read all of them.
+    // For each collection type: its key placeholder, its add command, an element template and the command that reads all
+    // elements.
     private static readonly (string Key, string Add, string Element, string Read)[] Types =
     [
         ("h", "HSET", " m n", "HGETALL @"),
@@ -105,8 +106,8 @@ public sealed class RandomCollectionTests
     public Task Firecloud_responds_like_Redis_to_many_random_commands(int protocol, int size) =>
         CompareAsync(protocol, size, 2500);
 
-    // The size is the number of extra elements with which the collections are refilled. With 0, only the lists grow large enough
-    // to be stored as trees.
+    // The size parameter is the number of extra elements that are added when a collection is refilled. If it is 0, only the lists
+    // grow large enough to be stored as B-trees.
     private static async Task CompareAsync(int protocol, int size, int rounds)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [2, 1]);
@@ -145,7 +146,7 @@ public sealed class RandomCollectionTests
             : Choices.TryGetValue(word, out var choices) ? choices[random.Next(choices.Length)]
             : word;
 
-        // The nodes take turns, so that each must fetch the pages that the other has written.
+        // Compares Redis with one of two randomly chosen nodes, so that each node must fetch B-tree pages that the other wrote.
         async Task CheckAsync(Mode mode, params string[] templates)
         {
             var commands = Array.ConvertAll(templates, text =>
@@ -160,7 +161,7 @@ public sealed class RandomCollectionTests
 
     private static async Task<string[]> RunAsync(RespClient client, Mode mode, string[][] commands, CancellationToken token)
     {
-        // Most keys of a script are undeclared.
+        // In script mode, only four keys are declared in KEYS, so that the test also covers access to undeclared keys.
         var sent = mode switch
         {
             Mode.Multi => AtomicCommands.InMulti(commands),
@@ -175,7 +176,8 @@ public sealed class RandomCollectionTests
         return [.. commands.Zip(results, (command, result) => Describe(result, command[0]))];
     }
 
-    // Includes the RESP type, and ignores the order of a set or a hash, which Redis does not define.
+    // Formats a response for comparison, including its RESP type. The element order of sets and hashes is ignored, because Redis
+    // does not define it.
     private static string Describe(RespReply response, string command)
     {
         var items = response

@@ -54,7 +54,9 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
         return options;
     }
 
-    /// <summary>Returns the options of <see cref="GetOptions"/> with the failover settings of the compatibility page.</summary>
+    /// <summary>
+    /// Returns the options of <see cref="GetOptions"/> plus the failover settings from docs/reference/redis-compatibility.md.
+    /// </summary>
     public static ConfigurationOptions GetFailoverOptions(int[] ports)
     {
         var options = GetOptions(ports);
@@ -93,7 +95,7 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
         new(server, ports, await ConnectionMultiplexer.ConnectAsync(GetOptions(ports)));
 }
 
-/// <summary>Runs a theory on Firecloud. The server's name precedes the given arguments.</summary>
+/// <summary>Runs a theory against Firecloud. The test receives the server name, followed by the given arguments.</summary>
 [AttributeUsage(AttributeTargets.Method, AllowMultiple = true)]
 internal sealed class OnFirecloudAttribute(params object[] arguments) : DataAttribute
 {
@@ -103,7 +105,9 @@ internal sealed class OnFirecloudAttribute(params object[] arguments) : DataAttr
         ];
 }
 
-/// <summary>Runs a theory on redis-server, if it is installed. The server's name precedes the given arguments.</summary>
+/// <summary>
+/// Runs a theory against redis-server, if it is installed. The test receives the server name, followed by the given arguments.
+/// </summary>
 [AttributeUsage(AttributeTargets.Method, AllowMultiple = true)]
 internal sealed class OnRedisAttribute(params object[] arguments) : DataAttribute
 {

@@ -1,5 +1,5 @@
-// Attacks a real node that has a small heap, while a second user checks that all of its own requests succeed. A node that retains
-// memory without charging it exceeds the heap limit and exits.
+// Attacks a real node that has a small heap, while a second user checks that all of its own requests succeed. If the node retains
+// memory without counting it against a quota, it exceeds the heap limit and exits.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net.Sockets;
@@ -33,7 +33,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     public Task Node_serves_another_user_under_known_attacks() =>
         WhileServingAsync(async () =>
         {
-            // Each of these would exceed the heap if the open connections retained the argument.
+            // Each of these commands would exhaust the node's heap if every open connection kept its 16 MiB argument in memory.
             var huge = new string('a', 16 << 20);
             foreach (var command in new string[][] { ["CLIENT", "SETNAME", huge], ["WATCH", huge], [huge] })
                 await SendOnOpenConnectionsAsync(RespClient.EncodeCommand(command), 26);
@@ -155,8 +155,8 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         while (specs.TryDequeue(out var spec))
         {
             var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
-            // Once the parser has rejected an oversized option, skip the other invocations with one, because the rejection
-            // depends only on the command's name.
+            // Once the server has rejected an oversized argument for this command, skip the command's other invocations with
+            // oversized arguments, which would be rejected in the same way.
             var rejectsLongOptions = false;
             var commands = AbusiveCommands
                 .Generate(spec)
@@ -193,7 +193,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
-    // Each attacker has its own copy of the fixtures, whose keys end with the suffix of its name.
+    // Appends the attacker's user name suffix to each fixture key, so that every attacker works on its own keys.
     private static byte[] EncodeFor(string user, params string[][] commands) =>
         Encode(
             commands.Select(command =>
@@ -224,7 +224,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         await SendOnOpenConnectionsAsync(request, connections - 1);
     }
 
-    // Sends the request on new connections, closes their sending sides, and returns the start of each connection's output.
+    // Sends the request on several new connections, half-closes them, and returns the beginning of each response.
     private async Task<string[]> AttackAsync(int connections, byte[] request, string user = Attacker)
     {
         var clients = new List<RespTestClient>();
@@ -303,7 +303,9 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
-    /// <summary>A node with a limited heap, the attackers and the user "other".</summary>
+    /// <summary>
+    /// The node under attack. It has a limited heap, and accounts for the attackers and for a well-behaved user named "other".
+    /// </summary>
     public sealed class Target : IAsyncLifetime
     {
         internal long HeapBytes { get; init; } = 384 << 20;

@@ -66,7 +66,7 @@ public sealed class TlsClientsTests : IDisposable
         try
         {
             await ExchangeAsync(request, response);
-            // This command makes both sides replace their traffic keys.
+            // The "K" command of openssl s_client triggers a TLS key update on both sides.
             await ExchangeAsync("K\n", "KeyUpdate");
             await ExchangeAsync(request, response);
             await ExchangeAsync(lastRequest, "<<< TLS 1.3, Alert [length 0002], warning close_notify");

@@ -7,7 +7,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-/// <summary>Cuts the power of all nodes. See "Power loss" in docs/internals/testing.md.</summary>
+/// <summary>Simulates a simultaneous power loss on all nodes. See "Power loss" in docs/internals/testing.md.</summary>
 public sealed class PowerLossTests(ITestOutputHelper output)
 {
     private static readonly string[] CrashPoints = Enum.GetNames<CrashPoint>();

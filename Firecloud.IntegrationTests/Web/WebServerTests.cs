@@ -187,7 +187,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public void Every_backlog_has_a_panel_and_the_same_threshold_in_its_alert_and_on_the_status_page()
+    public void Every_backlog_metric_has_a_Grafana_panel_and_matching_alert_and_status_page_thresholds()
     {
         foreach (var backlog in Backlog.All)
         {
@@ -202,7 +202,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             Assert.Contains(text, File.ReadAllText(Path.Combine(Command.Root, file)), StringComparison.Ordinal);
     }
 
-    // The request metrics appear after the first request, and the metrics of cells appear when the cluster has a map.
+    // Request metrics are exported only after the first request, and cell metrics only after a cluster map exists.
     private async Task<string> GetAllMetricsAsync()
     {
         await PutAsync("/api/v1/keys/k", "v");

@@ -1,5 +1,5 @@
 // Decides what the control plane does next (see "The balancer" in docs/internals/cells.md). Every command is validated again by
-// the cell that executes it, so a decision that is based on an outdated survey can be useless but never unsafe.
+// the cell that executes it, so a decision that is based on outdated cluster state can be useless but never unsafe.
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -14,7 +14,9 @@ internal sealed record BalancerAction(int Cell, object Command, string Descripti
 
 /// <summary>The result of one round of the balancer.</summary>
 /// <param name="Actions">The commands to send, at most one for each cell.</param>
-/// <param name="Decision">What the balancer does, would do or cannot do, or null if there is nothing to do.</param>
+/// <param name="Decision">
+/// A message that describes the planned action or the reason why it is blocked, or null if there is nothing to do.
+/// </param>
 internal sealed record BalancerPlan(IReadOnlyList<BalancerAction> Actions, string? Decision);
 
 /// <summary>Plans the replacement of failed members and the moves of shards. The methods have no side effects.</summary>
@@ -22,7 +24,9 @@ internal static class Balancer
 {
     private const int MaxSentences = 8;
 
-    /// <summary>Returns the commands that can be sent now. It returns none unless the balancer's mode is running.</summary>
+    /// <summary>
+    /// Plans the commands that can be sent now. The plan contains commands only if the balancer's mode is "running".
+    /// </summary>
     public static BalancerPlan Plan(BalancerSurvey survey, BalancerHistory history)
     {
         var (actions, notes) = (new List<BalancerAction>(), new List<string>());
@@ -111,7 +115,7 @@ internal static class Balancer
             return (null, "no spare has free disk space for twice the cell's data. Start a spare with a larger disk.");
         var (members, votes) = (cell.Configuration.Members, cell.Configuration.Votes);
         var others = cell.Members.Where(member => member != failed).ToArray();
-        // If the remaining members already depend on one zone, no spare can repair that, and any spare is better than none.
+        // If a single zone failure would cost the cell its quorum wherever the spare is located, accept a spare from any zone.
         var isAlreadyCritical = FindCriticalZone(spareZone: null) is not null;
         var best = largeEnough
             .Where(spare => isAlreadyCritical || FindCriticalZone(spare.Zone) is null)
@@ -153,8 +157,7 @@ internal static class Balancer
             else
                 ready.Add(cell);
         }
-        // A target without enough free disk space is excluded and the plan is repeated, so that its source can give shards to
-        // another cell.
+        // If a target cell lacks free disk space, exclude it and plan again, so that the shards can move to a different cell.
         var moves = ShardBalance.Plan(map, ready.Contains);
         while (
             moves.Select(move => (move, Member: FindFullMember(survey, move))).FirstOrDefault(m => m.Member is not null)
@@ -180,7 +183,8 @@ internal static class Balancer
     private static string? FindMoveObstacle(BalancerSurvey survey, BalancerHistory history, Cell cell)
     {
         var statuses = survey.GetStatuses(cell.Id);
-        // A cell that has not bootstrapped has no map, so its statuses are not attributed to the cluster.
+        // A new cell has no statuses until it has bootstrapped, because its members have no cluster map that identifies them as
+        // part of this cluster.
         if (!statuses.Any() && !survey.Map.HasData(cell.Id))
             return $"Cell {cell.Id} starts when all of its members are running. If one of them has failed, "
                 + $"run 'firecloud cell remove {cell.Id}' and add a cell again.";
@@ -191,7 +195,8 @@ internal static class Balancer
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
             return $"Cell {cell.Id} cannot send or receive shards until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";
-        // Wait until the cell's members report the map's shard count. A plan from an outdated map would move too many or too few.
+        // Wait until the cell's members report the same shard count as the cluster map. A plan that is based on an outdated map
+        // would move the wrong number of shards.
         var shards = survey.Map.GetShards(cell.Id).Count();
         var isSettled = statuses.All(status =>
             status.ScaleOut?.Cells.FirstOrDefault(own => own.Id == cell.Id) is { Importing: 0, Exporting: 0 } own

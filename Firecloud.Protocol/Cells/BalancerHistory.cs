@@ -4,14 +4,17 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Cells;
 
 /// <summary>
-/// Remembers what the balancer has observed and done in earlier rounds. A new balancer starts with an empty history, so it waits
-/// for the full time before it replaces a member. The class performs no I/O and reads no clock.
+/// Remembers what the balancer has observed and done in earlier rounds. A new balancer starts with an empty history, so the delay
+/// before it replaces a missing member starts over. The class performs no I/O and reads no clock.
 /// </summary>
 /// <param name="replaceAfterMs">The time for which a member must be missing before it is replaced, in milliseconds.</param>
-/// <param name="moveIntervalMs">The pause of a cell after a move or a refused command, in milliseconds.</param>
+/// <param name="moveIntervalMs">
+/// The time to wait after a cell's shard move or refused command before sending it another command, in milliseconds.
+/// </param>
 internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
 {
-    // How long a spare stays reserved after a replace command. By then, the command has failed or shows in the cell's status.
+    // How long a spare stays reserved after a replace command. After this time, the command has either failed or become visible
+    // in the cell's status.
     private const int PromiseMs = 60_000;
 
     private readonly Dictionary<string, long> _promisedMs = new(StringComparer.Ordinal);
@@ -19,7 +22,7 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
     private Dictionary<(int Cell, Member Member), long> _missingSinceMs = [];
     private long _nowMs;
 
-    /// <summary>Starts a round.</summary>
+    /// <summary>Starts a balancer round by recording which members are missing and which cells are moving shards.</summary>
     /// <param name="survey">The state of the cluster.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void Observe(BalancerSurvey survey, long nowMs)
@@ -50,10 +53,12 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
     public bool HasFailed(int cell, Member member) =>
         _missingSinceMs.TryGetValue((cell, member), out var sinceMs) && _nowMs - sinceMs >= replaceAfterMs;
 
-    /// <summary>Returns true if a spare was recently given to a cell, although no map or status may show that yet.</summary>
+    /// <summary>
+    /// Returns true if a spare was recently assigned to a cell, even if the cluster map and the node statuses do not show it yet.
+    /// </summary>
     public bool IsPromised(string spare) => _promisedMs.ContainsKey(spare);
 
-    /// <summary>Returns true if a cell has recently taken part in a move or received a command.</summary>
+    /// <summary>Returns true if a cell has recently taken part in a shard move or received a balancer command.</summary>
     public bool IsResting(int cell) => _lastActivity.TryGetValue(cell, out var last) && _nowMs - last.TimeMs < moveIntervalMs;
 
     /// <summary>Returns why a recent command to a cell has failed, or null if the next command may be sent.</summary>

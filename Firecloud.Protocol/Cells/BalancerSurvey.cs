@@ -4,9 +4,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Cells;
 
 /// <summary>An immutable snapshot of what the balancer knows about the cluster in one round.</summary>
-/// <param name="map">The newest known map.</param>
+/// <param name="map">The newest known cluster map.</param>
 /// <param name="inventory">The nodes of the control plane, each with a different address.</param>
-/// <param name="statuses">The statuses of the members that have responded, out of those of <see cref="GetCellsToAsk"/>.</param>
+/// <param name="statuses">The statuses received from the members of the cells that <see cref="GetCellsToAsk"/> returns.</param>
 internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode> inventory, IEnumerable<NodeStatus> statuses)
 {
     private readonly Dictionary<string, InventoryNode> _nodes = inventory.ToDictionary(
@@ -29,7 +29,7 @@ internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode
         return map.LiveCells.Where(cell => surpluses[cell.Id] != 0 || !cell.Members.All(IsInControlPlane));
     }
 
-    /// <summary>Returns the statuses of the members of a cell that have responded.</summary>
+    /// <summary>Returns the statuses received from a cell's members.</summary>
     public IEnumerable<NodeStatus> GetStatuses(int cell) => _statuses[cell];
 
     /// <summary>Returns the size of the largest store in a cell, in bytes.</summary>
@@ -39,8 +39,8 @@ internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode
     public string? GetZone(Member member) => _nodes.GetValueOrDefault($"{member}")?.Zone;
 
     /// <summary>
-    /// Returns the members that neither the control plane nor their own cell can reach. A cell without a quorum has none, because
-    /// it can neither judge nor replace a member.
+    /// Returns the members that neither the control plane nor their own cell can reach. The result is empty for a cell without a
+    /// quorum, because such a cell can neither confirm a failure nor replace a member.
     /// </summary>
     public IEnumerable<Member> GetMissingMembers(Cell cell) =>
         GetStatuses(cell.Id).Any(status => status.Serving)
@@ -50,7 +50,7 @@ internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode
             )
             : [];
 
-    /// <summary>Returns the reachable spares that no cell has as a member or as the goal of a membership change.</summary>
+    /// <summary>Returns the reachable spares that are neither members of a cell nor in the process of joining one.</summary>
     public IEnumerable<InventoryNode> GetFreeSpares()
     {
         var joining = _statuses
@@ -63,7 +63,8 @@ internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode
         );
     }
 
-    // If concurrent commands have given one spare to two cells, it joins only one of them, and the other must replace it.
+    // Also returns false for a node that two cells list as a member. Concurrent commands can assign one spare to two cells, and
+    // the cell that it did not join must be able to replace it.
     private bool IsInControlPlane(Member member) =>
         _nodes.GetValueOrDefault($"{member}") is { Reachable: true } && _members[$"{member}"].Count() == 1;
 }

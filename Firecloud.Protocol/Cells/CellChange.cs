@@ -5,13 +5,15 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>Validates a <see cref="CellRequest"/> and computes the resulting record. The methods have no side effects.</summary>
+/// <summary>
+/// Validates a <see cref="CellRequest"/> and computes the resulting configuration record. The methods have no side effects.
+/// </summary>
 internal static class CellChange
 {
     /// <summary>Gets the votes of the members of a new cell. The first member is the master.</summary>
     public static IReadOnlyList<int> NewCellVotes { get; } = [2, 1, 1, 1];
 
-    /// <summary>Returns the record that results from a command, or the reason why the command is refused.</summary>
+    /// <summary>Returns the configuration record that results from a command, or the reason why the command is refused.</summary>
     /// <param name="record">The latest committed configuration record of the local cell.</param>
     /// <param name="request">The command.</param>
     /// <param name="clusterId">The cluster ID of the local cell.</param>
@@ -41,8 +43,8 @@ internal static class CellChange
     }
 
     /// <summary>
-    /// Refuses to add a cell unless every member of cell 0 has <c>firecloud.cluster-id</c> set, and otherwise returns null.
-    /// Without the setting, members that all lose their data would bootstrap a second cluster.
+    /// Returns null if every member of cell 0 has <c>firecloud.cluster-id</c> set, and otherwise a refusal to add the new cell.
+    /// Without that setting, the members would bootstrap a second cluster if they all lost their data.
     /// </summary>
     /// <param name="next">The configuration that results from the addition.</param>
     /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>

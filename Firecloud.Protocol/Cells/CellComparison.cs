@@ -8,7 +8,7 @@ internal static class CellComparison
     /// <summary>Checks the cell number and cluster map that a member has reported against the local cluster map.</summary>
     /// <param name="known">The newest map that the local node knows.</param>
     /// <param name="cell">The cell in which that map lists the member.</param>
-    /// <param name="reported">The placement that the member has reported, or null for the default placement.</param>
+    /// <param name="reported">The cell number and cluster map that the member reported, or null if it uses the defaults.</param>
     /// <returns>Whether the member may receive the cell's requests, and the reason why it cannot serve them, if any.</returns>
     public static (bool IsVerified, string? Fault) Compare(ClusterMap known, int cell, Placement? reported)
     {

@@ -29,21 +29,24 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
 
     public ReachabilityView View { get; } = new(configuration.Members.Count, -1, UnresponsiveAfterMs);
 
-    /// <summary>Gets or sets the members that have confirmed their cluster and their cell in the current session.</summary>
+    /// <summary>
+    /// Gets or sets the members that have reported the expected cluster ID and cell number in their current transport session.
+    /// </summary>
     public MemberSet Verified { get; set; }
 
     public MemberSet Reachable => View.Reachable & Verified;
 
     public MemberSet Serving => Reachable & _voting;
 
-    // If no voting member is reachable, another member forwards the request or returns the reason for refusing it.
+    // Falls back to non-voting members if no voting member is reachable. They can forward a request or explain its refusal.
     public MemberSet Usable => Serving.IsEmpty ? Reachable : Serving;
 
     public MemberSet Responsive => (Usable - View.Suspected).IsEmpty ? Usable : Usable - View.Suspected;
 
     public MemberSet Faulty => _faulty & View.Reachable;
 
-    // A cluster map mismatch is reported only if a quorum shows one, because a minority may simply be out of date.
+    // A cluster map mismatch is reported only if it affects a quorum of the members, because a minority may simply be out of
+    // date.
     public string? Fault => configuration.Votes.IsQuorum(Faulty) ? _faults[Faulty.First()] : null;
 
     /// <summary>Gets or sets the reachability that was last reported to the gateway, which is used to detect changes.</summary>

@@ -23,7 +23,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     private readonly List<CellLink> _links = [];
     private readonly Dictionary<(string Host, int Port), (CellLink Link, int Member)> _byAddress = [];
     private Func<Member, bool> _isOfHomeCluster = _ => false;
-    private uint _highestHomeEpoch; // The highest epoch among the ballots of the home cell.
+    private uint _highestHomeEpoch; // The highest epoch seen in any ballot from the seed nodes' cell.
     private long _nowMs;
     private long _nextHeartbeatMs;
     private int _rounds;
@@ -80,7 +80,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     }
 
     /// <summary>
-    /// Returns true if a reply is not from the known cluster, although another cell of that cluster is still reachable.
+    /// Returns true if a reply does not come from the expected cluster, while that cluster is still reachable through a cell
+    /// other than the seed nodes' cell.
     /// </summary>
     public bool IsContradictedByOtherCell(ConfigurationReply reply) =>
         _links.Exists(link => link != Home && !link.Reachable.IsEmpty) && !IsOfCluster(reply);
@@ -92,8 +93,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     public bool IsHome(Member node) => _byAddress.TryGetValue((node.Host, node.Port), out var peer) && peer.Link == Home;
 
     /// <summary>
-    /// Returns true if a responder belongs to a cell of this cluster other than the home cell. Such a node can have the address
-    /// of a member of the home cell if that cell has been removed.
+    /// Returns true if a reply comes from this cluster, but not from the seed nodes' cell. This can happen if that cell was
+    /// removed and another cell has reused one of its addresses.
     /// </summary>
     public bool IsOfOtherCell(ConfigurationReply reply) =>
         Placement.Map.ClusterId != 0
@@ -104,7 +105,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     /// <summary>Merges or installs the cluster map from a node's own cell, or from the cell of a client's seed nodes.</summary>
     public void OnHomePlacement(Placement home)
     {
-        // A map without a cluster ID lists only its own cell. It cannot be merged, and never replaces the map of a cluster.
+        // A map without a cluster ID describes only a single cell. It cannot be merged, and must not replace a map that has an
+        // ID.
         if (ReferenceEquals(home, Placement) || (home.Map.ClusterId == 0 && Placement.Map.ClusterId != 0))
             return;
         if (home.Map.ClusterId != 0 && Placement.Map.IsOfSameCluster(home.Map))
@@ -123,7 +125,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (!_byAddress.TryGetValue((host, port), out var sender))
             return false;
         var (link, member) = sender;
-        // Requests to the home cell carry its cluster ID, so even a reply from an ended session cannot be from another cluster.
+        // Replies from the seed nodes' cell need no verification. Requests to that cell include the cluster ID, so even a late
+        // reply from a closed session cannot come from another cluster.
         var isTrusted = link == Home || link.Verified.Contains(member);
         switch (message)
         {
@@ -167,7 +170,9 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         UpdateRoute(peer.Link);
     }
 
-    /// <summary>Handles the transport's report that a node's response is overdue or has arrived after all.</summary>
+    /// <summary>
+    /// Handles the transport's report that a node is suspected because its response is overdue, or is no longer suspected.
+    /// </summary>
     public void OnSuspicion(Member node, bool isSuspected)
     {
         if (!_byAddress.TryGetValue((node.Host, node.Port), out var peer))
@@ -184,7 +189,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (_links.Count == 0 || nowMs < _nextHeartbeatMs)
             return;
         _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
-        // One member of one cell at a time is asked for its map, so the cost does not grow with the number of healthy cells.
+        // Each periodic refresh requests the cluster map from just one member, in round-robin order, so that the cost does not
+        // grow with the number of healthy cells.
         var isRefresh = ++_rounds % RoundsPerRefresh == 0;
         var refreshed = isRefresh ? _rounds / RoundsPerRefresh % _byAddress.Count : -1;
         foreach (var (link, member) in _byAddress.Values)
@@ -309,7 +315,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             _byAddress[(link.Members[member].Host, link.Members[member].Port)] = (link, member);
     }
 
-    // Creates the link for a cell's current members. The members that keep their slots remain usable.
+    // Creates the link to a cell's current members. Members that are unchanged from the previous link keep their reachability.
     private CellLink CreateLink(Configuration configuration, CellRoute route, CellLink? previous)
     {
         var link = new CellLink(configuration, route, previous?.WarmingUp ?? new WarmingUpMembers());
@@ -320,7 +326,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
                 link.View.SetLinkState(member, true);
             if (previous?.Configuration.IsInSlot(link.Members[member], member) == true && previous.Reachable.Contains(member))
                 link.OnHeartbeatResponse(member, isVerified: true, previous.Serving.Contains(member));
-            else if (previous is not null || route != gateway.Router.Home) // A new client contacts only its seed at first.
+            else if (previous is not null || route != gateway.Router.Home) // A new client starts with only its seed node.
                 SendHeartbeat(link, member);
         }
         return link;
@@ -332,7 +338,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             Changed?.Invoke();
     }
 
-    // Returns false if the state of the link is unchanged.
+    // Reports the cell's usable members to the gateway. Returns false if nothing has changed since the last report.
     private bool TryUpdateGateway(CellLink link)
     {
         foreach (var member in link.Verified)

@@ -15,7 +15,7 @@ internal sealed record CellPlan(IReadOnlyList<string> Members, string? Refusal);
 /// <summary>Checks the zones and the disk space before a cell is added or removed. The methods have no side effects.</summary>
 internal static class CellPlanner
 {
-    /// <summary>The free space that a store needs for each byte that it receives, which includes room to compact it.</summary>
+    /// <summary>The free disk space that a store needs per byte of incoming data, including the overhead of compaction.</summary>
     public const int DiskSpaceFactor = 2;
 
     private static readonly StringComparer AddressComparer = StringComparer.OrdinalIgnoreCase;
@@ -70,7 +70,7 @@ internal static class CellPlanner
         var remaining = cells.Where(usage => usage.Cell.IsActive && usage.Cell.Id != removed).ToArray();
         foreach (var (cell, stores) in remaining)
         {
-            // The records of an importing shard have not all arrived, so they still need space.
+            // Shards that the cell is still importing count as needing space, because their records have not all arrived.
             var needed = GetNeededBytes(cells, GetShare(cells, remaining.Length) - (cell.Shards - cell.Importing));
             var small = stores.Where(member => member.Store.FreeBytes >= 0 && member.Store.FreeBytes < needed).ToArray();
             if (small.Length == 0)
@@ -81,7 +81,9 @@ internal static class CellPlanner
         return null;
     }
 
-    /// <summary>Returns the reachable spares. The inventory may still list the members of a new cell as spares.</summary>
+    /// <summary>
+    /// Returns the reachable spares. Cell members are excluded, because the control plane may still list a new member as a spare.
+    /// </summary>
     public static IReadOnlyList<InventoryNode> FindSpares(IEnumerable<CellStatus> cells, IReadOnlyList<InventoryNode> inventory)
     {
         var members = cells.SelectMany(cell => cell.Members).ToHashSet(AddressComparer);
@@ -162,7 +164,8 @@ internal static class CellPlanner
     private static int GetShare(IReadOnlyList<CellUsage> cells, int activeCells) =>
         (cells.Sum(usage => usage.Cell.Shards) + activeCells - 1) / activeCells;
 
-    // Keys are hashed to shards, so all shards have about the same size. A cell that has not responded is left out.
+    // Estimates the disk space for a number of shards. All shards have about the same size, because keys are assigned by hash.
+    // The estimate ignores cells that have not reported their size.
     private static long GetNeededBytes(IReadOnlyList<CellUsage> cells, int shards)
     {
         var known = cells.Where(usage => usage.Stores.Count > 0).ToArray();

@@ -29,8 +29,8 @@ internal static class CellResumption
     }
 
     /// <summary>
-    /// Returns the configuration record with which cell 0 resumes when it knows of no other cell. It reclaims no shards, so that
-    /// any cell that it has forgotten keeps its data.
+    /// Returns the configuration record that resumes a suspended cell 0 whose cluster map lists no other cell. Cell 0 reclaims no
+    /// shards, because they may belong to a cell that is missing from its map.
     /// </summary>
     public static ConfigurationRecord ResumeAlone(ConfigurationRecord record, Rules rules)
     {

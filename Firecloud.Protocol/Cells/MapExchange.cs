@@ -9,7 +9,9 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>Exchanges the map with the other cells, resumes a suspended cell, and removes the drained cells.</summary>
+/// <summary>
+/// Exchanges the cluster map with the other cells, resumes the local cell if it is suspended, and removes drained cells.
+/// </summary>
 /// <param name="reconfigurator">The reconfigurator of the local node, which commits the merged maps.</param>
 /// <param name="boot">A random number that differs between runs of the node.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
@@ -20,7 +22,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     private const int SlowRetryIntervalMs = 1000;
     private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
-    // A cell that is up to date is contacted again after this time, because it may have lost its map.
+    // The interval at which the cluster map is resent to a cell that has already confirmed it, in case that cell has lost it.
     private const int RefreshIntervalMs = 20_000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -32,13 +34,16 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     public List<(Member To, MapUpdate Update)> Outbox { get; } = [];
 
     /// <summary>
-    /// Gets a value indicating whether a cell has yet to confirm a recent change, so that ticks must be frequent.
+    /// Gets a value indicating whether the caller should tick more often, because a recent cluster map change is still pending.
     /// </summary>
     public bool IsBusy { get; private set; }
 
     private Placement Placement => reconfigurator.LatestRecord.Configuration.Placement;
 
-    /// <summary>Sends the map to each cell that has not confirmed it. Only the preferred member of the cell does so.</summary>
+    /// <summary>
+    /// Sends the cluster map to each cell that has not confirmed it. Only the local cell's preferred member, which coordinates
+    /// its reconfigurations, sends the map.
+    /// </summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void OnTick(long nowMs)
     {
@@ -50,7 +55,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
             if (!_peers.TryGetValue(cell.Id, out var peer))
                 peer = _peers[cell.Id] = new Peer();
             peer.Observe(own.Map, GetNonce(reconfigurator.LatestRecord), nowMs);
-            // The other members also tick frequently after a change, so that they take over promptly if the preferred one fails.
+            // Set IsBusy on every member, not only on the one that sends the map, so that another member takes over promptly if
+            // the sender fails.
             IsBusy |= !peer.IsUpToDate && nowMs - peer.ChangedMs < MaxFastRetries * RetryIntervalMs;
             if (reconfigurator.IsPreferredMember && nowMs >= peer.NextSendMs)
                 Send(own, cell, peer, nowMs);
@@ -65,14 +71,17 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         Update(PlanNextStep, () => { });
     }
 
-    /// <summary>Sends the map to a cell until it responds, because its members may have restarted without their state.</summary>
+    /// <summary>
+    /// Starts resending the cluster map to a cell whose reachability has changed, because its members may have restarted and lost
+    /// the map. The map is resent until the cell responds.
+    /// </summary>
     public void OnReachabilityChanged(int cell)
     {
         if (_peers.TryGetValue(cell, out var peer))
             (peer.NextSendMs, peer.IsAwaitingResponse) = (long.MinValue, true);
     }
 
-    /// <summary>Merges the map of another cell into the local cell's record.</summary>
+    /// <summary>Merges the cluster map received from another cell into the local cell's configuration record.</summary>
     /// <param name="update">The request or the response of the other cell.</param>
     /// <param name="respond">A callback that sends the response. It is not invoked if the merge fails.</param>
     public void OnUpdate(MapUpdate update, Action<MapUpdate> respond)
@@ -96,11 +105,13 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         }
     }
 
-    // Returns null if the map must be ignored. A new cell belongs to the first cluster whose map lists its members.
+    // Returns the merged cluster map, or null if the sender's map must be ignored. A new cell adopts the cluster ID from the
+    // first map that lists one of its members.
     private static ClusterMap? Merge(Placement own, Placement sender)
     {
         var (map, claimed) = (sender.Map, sender.Map.FindCell(sender.Cell)!.Configuration);
-        // Ignore a sender that shares no member with the known cell of its number. Cell 0 can reuse a number after losing state.
+        // Ignore the sender if the local map lists entirely different members for its cell number and epoch. This can happen if
+        // cell 0, which assigns the numbers, lost its state and assigned the same number twice.
         if (
             own.Map.FindCell(sender.Cell)?.Configuration is { } known
             && known.Epoch == claimed.Epoch
@@ -121,7 +132,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         && map.Shards.All(shard => shard.LastEpoch <= MaxCounter)
         && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);
 
-    // The nonce includes the epoch, which each step of resuming a suspended cell raises, so that stale responses do not match.
+    // Each step of resuming a suspended cell raises the epoch. The nonce includes the epoch, so that a response from an earlier
+    // step does not match.
     private ulong GetNonce(ConfigurationRecord record) =>
         record.Configuration.Placement.Status == PlacementStatus.Active ? 0 : (boot >> 1) + record.Configuration.Epoch;
 
@@ -165,7 +177,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     private void Update(Func<ConfigurationRecord, ConfigurationRecord?> change, Action onCommitted)
     {
         if (_isUpdating)
-            return; // The other cell repeats its request.
+            return; // Skipping this update is safe, because the map exchange is retried.
         _isUpdating = true;
         reconfigurator.UpdateMap(change, isCommitted =>
         {
@@ -175,7 +187,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         });
     }
 
-    // Each retry goes to the next member, so that a failed member delays the map by only one interval.
+    // Each retry goes to the cell's next member, so that a failed member delays delivery by only one retry interval.
     private void Send(Placement own, Cell cell, Peer peer, long nowMs)
     {
         if (peer.IsAwaitingResponse)

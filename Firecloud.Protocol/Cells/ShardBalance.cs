@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>A move that the balancer has planned.</summary>
+/// <summary>A planned move of shards from one cell to another.</summary>
 /// <param name="Source">The number of the cell that serves the shards.</param>
 /// <param name="Target">The number of the cell that receives the shards.</param>
 /// <param name="Shards">The shards to move.</param>
@@ -38,11 +38,14 @@ internal static class ShardBalance
         ];
     }
 
-    /// <summary>Returns how many shards each cell has above its share. The number is negative if the cell has too few.</summary>
+    /// <summary>
+    /// Returns each cell's shard count minus its fair share. The result is negative for a cell with too few shards.
+    /// </summary>
     public static IReadOnlyDictionary<int, int> GetSurpluses(ClusterMap map)
     {
         var surpluses = map.LiveCells.ToDictionary(cell => cell.Id, cell => map.GetShards(cell.Id).Count());
-        // The cells that have the most shards keep the remainder of the division, so that fewer shards move.
+        // If the shards do not divide evenly, the cells that already have the most keep the extra ones, so that fewer shards
+        // move.
         var active = map.Cells.Where(c => c.State == CellState.Active).OrderByDescending(c => surpluses[c.Id]).ToArray();
         for (var i = 0; i < active.Length; i++)
             surpluses[active[i].Id] -= (map.Shards.Count / active.Length) + (i < map.Shards.Count % active.Length ? 1 : 0);

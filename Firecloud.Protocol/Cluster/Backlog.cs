@@ -3,11 +3,11 @@ using System.Globalization;
 namespace Firecloud.Protocol.Cluster;
 
 /// <summary>Defines how one kind of pending background work appears in the status, the metrics and the diagnosis.</summary>
-/// <param name="Counter">The key of the amount in <see cref="NodeStatus.Counters"/>.</param>
-/// <param name="Label">The words that follow the amount in a sentence.</param>
+/// <param name="Counter">The name of the entry in <see cref="NodeStatus.Counters"/> that holds the backlog size.</param>
+/// <param name="Label">The text that is displayed after the backlog size.</param>
 /// <param name="Metric">The name of the gauge.</param>
 /// <param name="Unit">The unit of the gauge.</param>
-/// <param name="Threshold">The amount above which <c>firecloud doctor</c> and the alert report the backlog.</param>
+/// <param name="Threshold">The backlog size above which <c>firecloud doctor</c> warns and the Prometheus alert fires.</param>
 /// <param name="Description">The description of the gauge.</param>
 /// <param name="Remedy">The recommended action for the operator.</param>
 internal sealed record Backlog(
@@ -88,9 +88,9 @@ internal sealed record Backlog(
         ),
     ];
 
-    /// <summary>Returns the amount on a node, or 0 if the user may not see it.</summary>
+    /// <summary>Returns the size of this backlog on a node, or 0 if the user is not permitted to see the counter.</summary>
     public long GetAmount(NodeStatus status) => status.Counters.GetValueOrDefault(Counter);
 
-    /// <summary>Returns the amount on a node, followed by the label.</summary>
+    /// <summary>Formats the size of this backlog on a node, followed by its label.</summary>
     public string Describe(NodeStatus status) => string.Create(CultureInfo.InvariantCulture, $"{GetAmount(status):N0} {Label}");
 }

@@ -122,7 +122,7 @@ internal sealed class ClusterBootstrap
         set => _declaredClusterIds[_self] = value;
     }
 
-    /// <summary>Gets the members that have declared the same cluster ID as this node.</summary>
+    /// <summary>Gets the members whose <c>firecloud.cluster-id</c> setting matches that of this node.</summary>
     public MemberSet DeclaringMembers =>
         DeclaredClusterId == 0 ? [] : [.. OccupiedSlots.Where(i => _declaredClusterIds[i] == DeclaredClusterId)];
 

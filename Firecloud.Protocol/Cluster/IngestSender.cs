@@ -1,7 +1,7 @@
-// Sends the decided values of a move to the replicas of the target (see "Ingesting records" in docs/internals/cells.md).
+// Copies the chosen values of moving shards to the target cell's replicas (see "Ingesting records" in docs/internals/cells.md).
 //
-// A quorum completes an Ingest, but the window advances only when every responsive replica has acknowledged it. Otherwise, the
-// slowest replica would miss most of the records and would have to repair them afterwards.
+// An Ingest message is complete when a quorum has acknowledged it, but the send window advances only when every responsive
+// replica has done so. Otherwise, the slowest replica would miss most of the records and would have to repair them afterwards.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -9,17 +9,23 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>Sends records to the target of one move, and retransmits them until a quorum has synced them.</summary>
-/// <param name="map">The source's copy of the cluster map.</param>
-/// <param name="move">The location of the moving shards.</param>
-/// <param name="random">The source of the first nonce, so that an acknowledgement for an earlier sender never matches.</param>
+/// <summary>
+/// Sends records to the target cell of a shard move, and retransmits them until a quorum has synced them to disk.
+/// </summary>
+/// <param name="map">The source cell's copy of the cluster map.</param>
+/// <param name="move">The cluster map entry of the moving shards, which specifies the target cell and the move's epoch.</param>
+/// <param name="random">Generates the first nonce, so that acknowledgements meant for an earlier sender do not match.</param>
 /// <param name="rules">The protocol rules.</param>
 internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random random, Rules rules)
 {
-    /// <summary>The approximate maximum size of an Ingest, which a replica stores in a few milliseconds.</summary>
+    /// <summary>
+    /// The approximate maximum size of an Ingest message, chosen so that a replica can store it in a few milliseconds.
+    /// </summary>
     public const int MaxIngestBytes = 48 << 10;
 
-    /// <summary>The time without progress after which the window no longer waits for the replicas outside a quorum.</summary>
+    /// <summary>
+    /// How long the send window may stall waiting for slow replicas, provided that a quorum has acknowledged its oldest message.
+    /// </summary>
     public const int StragglerTimeoutMs = 2000;
 
     private const int MaxWindowBytes = 1 << 20;
@@ -40,19 +46,19 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     private long _retryAtMs;
     private long _probeAtMs;
 
-    /// <summary>Gets the messages that the caller must send to the replicas of the target.</summary>
+    /// <summary>Gets the messages that the caller must send to the target cell's replicas.</summary>
     public List<(Member[] To, Ingest Ingest)> Outbox { get; } = [];
 
     /// <summary>Gets a value indicating whether the send window has space for another batch of records.</summary>
     public bool HasCapacity => _window.Count < IngestQueue.MaxLength / 2 && _window.Sum(sent => sent.Bytes) < MaxWindowBytes;
 
-    /// <summary>Gets a value indicating whether a quorum of the target has synced every record that was sent.</summary>
+    /// <summary>Gets a value indicating whether a quorum of the target cell has synced all sent records to disk.</summary>
     public bool IsDone => _window.All(sent => sent.HasQuorum);
 
     /// <summary>Returns true if a shard at the given location belongs to this move.</summary>
     public bool Covers(ShardLocation location) => (location.Cell, location.Epoch) == (move.Cell, move.Epoch);
 
-    /// <summary>Adopts the current members of the target.</summary>
+    /// <summary>Updates the target cell's member list from a newer cluster map.</summary>
     public void OnMapChanged(ClusterMap newest) => _target = newest.FindCell(move.Cell)!.Configuration;
 
     /// <summary>Sends one batch of records. The caller must not change the list afterwards.</summary>
@@ -64,7 +70,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         {
             var ingest = new Ingest(map.ClusterId, move.Epoch, _firstNonce + _sentCount++, part);
             _window.Enqueue(new PendingIngest(ingest, part.Sum(GetSize)));
-            // A straggler receives only occasional probes, so that messages do not pile up on the way to it.
+            // Send to lagging replicas only occasionally, as a probe, so that messages do not queue up for them.
             var isProbe = _nowMs >= _probeAtMs;
             if (isProbe)
                 _probeAtMs = _nowMs + RetryIntervalMs;
@@ -72,7 +78,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         }
     }
 
-    /// <summary>Retransmits the window if it has stalled.</summary>
+    /// <summary>Retransmits the unacknowledged messages if the send window has stalled.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void OnTick(long nowMs)
     {
@@ -85,8 +91,8 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         if (nowMs < _retryAtMs)
             return;
         _retryAtMs = nowMs + Math.Clamp(nowMs - _progressMs, _minRetryIntervalMs, MaxRetryIntervalMs);
-        // Resend a message that lacks a quorum to all replicas, because its acknowledgements may be from an earlier epoch or
-        // incarnation.
+        // If a message has not reached a quorum, resend it even to the replicas that acknowledged it, because their
+        // acknowledgements may be from an earlier epoch or incarnation.
         foreach (var sent in _window)
             Transmit(sent.Ingest, except: sent.HasQuorum ? sent.Responded | _stragglers : []);
     }

@@ -11,19 +11,23 @@ internal static class MapChange
     /// epoch, which invalidates the responses in flight. Otherwise, only the revision increases.
     /// </summary>
     /// <param name="record">The latest committed record of the cell.</param>
-    /// <param name="map">The new map, which must include the record's map.</param>
+    /// <param name="map">The new cluster map, which must include all changes in the record's current map.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public static ConfigurationRecord Apply(ConfigurationRecord record, ClusterMap map, Rules? rules = null)
     {
         var previous = record.Configuration.Placement;
         var placement = previous with { Map = map };
-        // A higher incarnation means that the cell has continued without these members, so their data is outdated.
+        // If the new map lists a higher incarnation of this cell, the cell has continued without its local members, so their data
+        // is outdated.
         if (previous.Status == PlacementStatus.Active && placement.Incarnation > previous.Incarnation)
             placement = placement with { Status = PlacementStatus.Outdated };
         return Apply(record, placement, rules);
     }
 
-    /// <summary>Returns the successor of a record with another placement. A new status also starts a new epoch.</summary>
+    /// <summary>
+    /// Returns the next configuration record, which stores the given placement (the cell's number, status and cluster map).
+    /// Changing the status also starts a new epoch.
+    /// </summary>
     public static ConfigurationRecord Apply(ConfigurationRecord record, Placement placement, Rules? rules = null)
     {
         var configuration = record.Configuration;

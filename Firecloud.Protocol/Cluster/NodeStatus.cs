@@ -88,7 +88,9 @@ internal sealed record StoreStatus(
     /// <summary>Gets the size at which an in-memory store is full, or null for a store on disk.</summary>
     public long? MemoryLimitBytes { get; init; }
 
-    /// <summary>Returns the subject of a sentence about the store's space.</summary>
+    /// <summary>
+    /// Describes where the data is stored, as a phrase that can start a message, such as "The in-memory store".
+    /// </summary>
     public string DescribeLocation() =>
         MemoryLimitBytes is null ? $"The disk that contains {DataDirectory}" : "The in-memory store";
 
@@ -123,9 +125,9 @@ internal sealed record StoreStatus(
 internal sealed record OperationStatus(string Kind, long Done, long Refused, long Unknown, long? P50Micros, long? P99Micros);
 
 /// <summary>The earliest expiry time in each of the TLS files that a node has loaded, in Unix milliseconds.</summary>
-/// <param name="CertificateExpiryMs">The time for the server certificate and its intermediate certificates.</param>
-/// <param name="ClientCaExpiryMs">The time for the authorities of client certificates, or null if there are none.</param>
-/// <param name="ClientCrlExpiryMs">The time for the revocation lists, or null if there are none.</param>
+/// <param name="CertificateExpiryMs">The earliest expiry of the server certificate and its intermediates.</param>
+/// <param name="ClientCaExpiryMs">The earliest expiry of the client CA certificates, or null if there are none.</param>
+/// <param name="ClientCrlExpiryMs">The earliest expiry of the revocation lists, or null if there are none.</param>
 internal sealed record TlsStatus(long CertificateExpiryMs, long? ClientCaExpiryMs, long? ClientCrlExpiryMs);
 
 /// <summary>The status of a node, as printed by <c>firecloud status --json</c>.</summary>
@@ -140,7 +142,7 @@ internal sealed record NodeStatus
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 
-    /// <summary>Gets the passes over all records that this node is running.</summary>
+    /// <summary>Gets the progress of this node's running recoveries, repairs, re-replications and shard moves.</summary>
     public IReadOnlyList<StreamStatus> Streams
     {
         get;
@@ -161,10 +163,10 @@ internal sealed record NodeStatus
     /// <summary>Gets the reason why the node's cell refuses requests even with a quorum, or null if it does not.</summary>
     public string? SuspensionReason { get; init; }
 
-    /// <summary>Gets a checksum that is equal on nodes with the same users.</summary>
+    /// <summary>Gets a checksum of the configured users, which is used to detect differences between nodes.</summary>
     public uint UsersChecksum { get; init; }
 
-    /// <summary>Gets a checksum that is equal on nodes with the same client secrets.</summary>
+    /// <summary>Gets a checksum of the client secrets, which is used to detect differences between nodes.</summary>
     public uint ClientSecretsChecksum { get; init; }
 
     /// <summary>Gets the reason why the last reload of the credentials failed, or null if it succeeded.</summary>
@@ -238,7 +240,7 @@ internal sealed record NodeStatus
     /// <summary>Gets the time since the node started, in milliseconds.</summary>
     public long UptimeMs { get; init; }
 
-    /// <summary>Returns one sentence for each of the <see cref="Streams"/>.</summary>
+    /// <summary>Returns a human-readable progress message for each entry in <see cref="Streams"/>.</summary>
     public IEnumerable<string> DescribeStreams() => Streams.Select(stream => stream.Describe(Address));
 
     /// <summary>Serializes the status as indented UTF-8 JSON.</summary>

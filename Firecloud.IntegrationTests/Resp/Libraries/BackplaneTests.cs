@@ -26,7 +26,7 @@ public sealed class BackplaneTests(SharedRedisServers servers)
         await using var remote = await ConnectAsync(other, remoteMessages);
         var hub = sender.Services.GetRequiredService<IHubContext<ChatHub>>();
 
-        // The other server adds its client to the group, and acknowledges that over the backplane.
+        // The client is connected to the other server, which adds it to the group and acknowledges over the backplane.
         await hub.Groups.AddToGroupAsync(remote.ConnectionId!, "room");
         await hub.Clients.Group("room").SendAsync("Receive", "group");
         await Poll.UntilAsync(() => remoteMessages.Count == 1, "The group message did not arrive.");
@@ -77,7 +77,8 @@ public sealed class BackplaneTests(SharedRedisServers servers)
         var connection = new HubConnectionBuilder().WithUrl(app.GetUrl("/chat")).Build();
         connection.On<string>("Receive", messages.Enqueue);
         await connection.StartAsync();
-        // The server subscribes after the handshake, and runs hub methods only after it has subscribed.
+        // Invoke a hub method to wait until the server has subscribed to the backplane for this connection, which happens only
+        // after the handshake.
         var id = await connection.InvokeAsync<string>(nameof(ChatHub.GetConnectionId));
         Assert.Equal(connection.ConnectionId, id);
         return connection;

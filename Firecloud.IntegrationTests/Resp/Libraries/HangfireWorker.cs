@@ -6,7 +6,9 @@ using StackExchange.Redis;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
-/// <summary>A Hangfire server. It is the entry point of the test assembly, so that a test can kill it as a process.</summary>
+/// <summary>
+/// A Hangfire server that is the test assembly's entry point, so that a test can run it as a separate process and kill it.
+/// </summary>
 public static class HangfireWorker
 {
     internal const string HangingMessage = "A job is hanging.";

@@ -5,17 +5,21 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
-/// <summary>The files to which workers append the number of each job that they have run, one for each line.</summary>
+/// <summary>
+/// Tracks completed jobs. Each worker appends the number of every job that it runs to a file, one number per line.
+/// </summary>
 internal sealed class JobLog : IDisposable
 {
-    // The limit exceeds the delays with which libraries retry, and does not depend on the throughput of the machine.
+    // The maximum time to wait for one more job to complete. It is longer than the retry delays of the job libraries.
     private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(2);
 
     private readonly WorkDirectory _directory = new();
 
     public string NewFile() => Path.Combine(_directory.Path, $"{Guid.NewGuid():N}");
 
-    /// <summary>Returns one number for each run. An incomplete last line is ignored.</summary>
+    /// <summary>
+    /// Returns the job number of every recorded execution, including duplicates. An incomplete last line is ignored.
+    /// </summary>
     public List<int> Read() =>
         [
             .. Directory
@@ -24,7 +28,9 @@ internal sealed class JobLog : IDisposable
                 .Select(line => int.Parse(line, CultureInfo.InvariantCulture)),
         ];
 
-    /// <summary>Waits until the jobs that have run satisfy a condition. Fails if a worker exits or no further job runs.</summary>
+    /// <summary>
+    /// Waits until the set of completed jobs satisfies a condition. Fails if a worker exits or progress stalls.
+    /// </summary>
     public async Task UntilAsync(Predicate<HashSet<int>> condition, params ServerProcess[] workers)
     {
         var (count, stall) = (0, Stopwatch.StartNew());

@@ -5,7 +5,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
-/// <summary>Runs the job queues whose workers wait in BRPOP.</summary>
+/// <summary>Tests Celery and Sidekiq, whose workers wait for jobs with BRPOP.</summary>
 [Collection(nameof(SharedCluster))]
 [Trait("Category", "Soak")]
 public sealed class JobQueueTests(SharedCluster shared)
@@ -18,14 +18,14 @@ public sealed class JobQueueTests(SharedCluster shared)
     [ConditionalFact(Needs.Sidekiq)]
     public Task Sidekiq_runs_every_job_once_when_the_master_is_killed() => RunAsync("ruby", "sidekiq_jobs.rb");
 
-    // All clients use surviving nodes, because these libraries lose a job if the response to BRPOP is lost.
+    // Clients connect only to nodes that the test does not kill, because these libraries lose a job if a BRPOP response is lost.
     private async Task RunAsync(string interpreter, string script)
     {
         var cluster = await shared.HealthyAsync();
         using var log = new JobLog();
         await using var first = ServerProcess.Start(CreateCommand(1, "work", log.NewFile()));
         await using var second = ServerProcess.Start(CreateCommand(2, "work", log.NewFile()));
-        // The last job of the producer is delayed.
+        // The producer enqueues its last job as a delayed job.
         var producer = Command.RunAsync(CreateCommand(3, "enqueue", $"{Jobs}"), maxDuration: TimeSpan.FromMinutes(5));
 
         await log.UntilAsync(jobs => jobs.Count >= Jobs / 4, first, second);

@@ -18,7 +18,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
 {
     private const int Grains = 8;
 
-    // A single redis-server cannot fail over, so it only closes the connections of its clients.
+    // A standalone redis-server cannot fail over, so the test simulates its failure by closing all client connections.
     [Theory]
     [OnFirecloud, OnRedis]
     public async Task Orleans_keeps_state_reminders_and_membership_when_its_server_fails(string server)
@@ -71,7 +71,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
             );
     }
 
-    // All reminders of a service are in one sorted set, from which each silo reads its ranges.
+    // Orleans stores all reminders of a service in one sorted set, from which each silo reads the hash ranges that it owns.
     [Fact, Trait("Category", "Soak")]
     public async Task Orleans_keeps_100000_reminders_when_the_master_is_killed()
     {
@@ -99,7 +99,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         output.WriteLine($"The reminders were stored after {clock.Elapsed}.");
         await first.StopAsync();
 
-        // The new silo must load the table to find the frequent reminder.
+        // The new silo can fire the grain's short-period reminder only after it has loaded the reminder table.
         using var second = await StartSiloAsync(service, shared.RespPorts[2..]);
         var grain = second.Services.GetRequiredService<IGrainFactory>().GetGrain<ICounterGrain>(0);
         await Poll.UntilAsync(async () => await grain.GetTicksAsync() > 0, "The reminder did not fire.");

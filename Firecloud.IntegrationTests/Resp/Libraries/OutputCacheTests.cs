@@ -33,7 +33,7 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
             Assert.Equal(cached[path], await GetAsync(second, path));
         }
 
-        // The library does not wait for the commands that add a tag, so the eviction must wait for them.
+        // The library tags cache entries with fire-and-forget commands, so wait for those commands before evicting by tag.
         await Poll.UntilAsync(
             async () => await redis.Database.SortedSetLengthAsync("shop:__MSOCT_products") == 2,
             "The responses were not tagged."
@@ -73,7 +73,7 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
             );
     }
 
-    // Every response that does not come from the cache is unique.
+    // Starts an application that generates a unique response each time, so a repeated response must come from the cache.
     private static Task<WebApplication> StartAsync(int port) =>
         WebApp.StartAsync(
             services =>

@@ -5,7 +5,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
-/// <summary>Checks the failover of the client on which the backplanes of SignalR and FusionCache are built.</summary>
+/// <summary>Checks Pub/Sub failover in StackExchange.Redis, which the SignalR and FusionCache backplanes use.</summary>
 [Collection(nameof(SharedCluster))]
 public sealed class SubscriberFailoverTests(SharedCluster shared)
 {
