@@ -65,7 +65,7 @@ internal sealed class Admission(Proposer proposer)
             return false;
         }
         if (request.Operation.Kind == OperationKind.Pull || !proposer.IsForThisCell(request))
-            return true; // The proposer takes no ballot for such a request.
+            return true; // Such a request never changes the ballot, so the checks below do not apply.
         var owner = GetOwner(request);
         var minBallot = _context.Rules.AtMostOnce.GetMinBallot(request);
         if (

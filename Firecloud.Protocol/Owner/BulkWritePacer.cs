@@ -9,7 +9,8 @@ namespace Firecloud.Protocol.Owner;
 /// </summary>
 internal sealed class BulkWritePacer
 {
-    // About ten times the duration of the smallest bulk batch, so bulk writes get about 10% of the time, like other bulk work.
+    // The delay is about ten times as long as the smallest batch of bulk writes takes. Bulk writes therefore run about 10% of the
+    // time, which is the same share that other bulk work gets.
     private const int DelayUnderLoadMs = 10;
     private const int WindowMs = 1000;
 

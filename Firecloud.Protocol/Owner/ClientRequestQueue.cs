@@ -5,8 +5,8 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Decides when the requests of remote clients and of other cells start. Each sender has its own gateway, but the node cannot
-/// rely on that gateway's limits. Holding a request is safe, because it is equivalent to network delay.
+/// Queues requests from remote clients and other cells to limit how many execute concurrently. Each sender has its own gateway,
+/// but the node cannot rely on that gateway's limits. Holding a request is safe, because it is equivalent to network delay.
 /// </summary>
 /// <param name="limits">The limits of the node's gateway, which apply separately to the remote clients.</param>
 /// <param name="start">Executes a request, for which <see cref="Release"/> must be called later.</param>
@@ -40,10 +40,12 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
         _scheduler.Enqueue(request);
     }
 
-    /// <summary>Releases the capacity of a request, if it holds any. Call <see cref="StartWaiting"/> afterwards.</summary>
+    /// <summary>
+    /// Releases the request's share of the in-flight limit, if any. Call <see cref="StartWaiting"/> afterwards.
+    /// </summary>
     public void Release(RemoteRequest request) => _scheduler.Release(request);
 
-    /// <summary>Starts the waiting requests that fit into the window.</summary>
+    /// <summary>Starts as many queued requests as the in-flight limit allows.</summary>
     public void StartWaiting(long nowMs)
     {
         while (_scheduler.TryStartNext(out var request))
@@ -67,8 +69,9 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
 
     private static long SizeOf(RemoteRequest request) => request.Operation.SizeInBytes + request.Key.Length;
 
-    // The reply must arrive before the client's attempt times out, or the client would have to treat the write as possibly
-    // applied. Flow.IsClosed means that the sender's state was evicted, so a retry of this request may already have executed.
+    // A request that has waited too long is refused. The refusal must arrive before the client's attempt times out, or the client
+    // would have to treat the write as possibly applied. Flow.IsClosed means that the sender's state was evicted, so a retry of
+    // this request may already have executed.
     private bool MustNotStart(RemoteRequest request, long nowMs) =>
         request.Gateway.Flow.IsClosed || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
 }

@@ -25,7 +25,9 @@ internal sealed class CoordinatorOutput
     /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
     public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 
-    /// <summary>Gets or sets the responses for replicas, which may include the local replica.</summary>
+    /// <summary>
+    /// Gets or sets the responses to the replicas' refresh requests. The recipients may include the local replica.
+    /// </summary>
     public (int Member, RefreshResponse Response)[] RefreshResponses { get; set; } = [];
 }
 
@@ -130,7 +132,9 @@ internal sealed class Coordinator
     /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
     public bool HasClientRequests => !_clientRequests.IsIdle;
 
-    /// <summary>Gets a value indicating whether a request of a local or remote client is waiting for the window.</summary>
+    /// <summary>
+    /// Gets a value indicating whether any local or remote client request is queued because of the in-flight limit.
+    /// </summary>
     public bool HasBacklog => Gateway.Queue.HasBacklog || _clientRequests.HasBacklog;
 
     /// <summary>
@@ -178,8 +182,9 @@ internal sealed class Coordinator
         foreach (var request in batch.Requests)
         {
             var remote = new RemoteRequest(peer, request, _context.NowMs);
-            // Classify the sender by its stored identity and not by that of this batch. Otherwise, a sender that has just become
-            // a member would bypass the queue and overtake its own waiting requests.
+            // Requests from members bypass the client queue. Use the sender's stored identity to decide, not the identity in this
+            // batch. Otherwise, a sender that has just become a member would bypass the queue and overtake its own waiting
+            // requests.
             if (!IsReady || peer.From is { Principal: null, IsOfOtherCell: false } || request.ValidationError is not null)
                 Start(remote);
             else
@@ -265,7 +270,8 @@ internal sealed class Coordinator
 
     /// <summary>
     /// Advances the clock before an input is processed. After a process pause, the coordinator gives up all shards, because other
-    /// nodes may have taken them over in the meantime. A starved node tolerates longer pauses, because the other nodes do too.
+    /// nodes may have taken them over in the meantime. The pause threshold grows under CPU starvation, because the other nodes
+    /// then extend their timeouts too.
     /// </summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Wake(long nowMs)
@@ -327,7 +333,7 @@ internal sealed class Coordinator
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);
         _clientRequests.StartWaiting(_context.NowMs);
-        Gateway.StartWaiting(); // A pause between large requests may have ended.
+        Gateway.StartWaiting(); // Large requests are paced, and the next one may be due now.
         _clientRequests.StartWaiting(_context.NowMs);
         RunLocally();
         Proposer.Flush();

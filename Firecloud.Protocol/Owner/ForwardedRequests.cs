@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Owner;
 /// The maximum number of tracked requests. Beyond the limit, the oldest entries are evicted and their gateways retry after a
 /// timeout.
 /// </param>
-/// <param name="maxChargeMs">The time after which a request without a reply releases its charge, in milliseconds.</param>
-/// <param name="release">Releases the charge of a request, if it holds one.</param>
+/// <param name="maxChargeMs">The maximum time for which a request counts towards the in-flight limit, in milliseconds.</param>
+/// <param name="release">Releases the request's share of the in-flight limit, if any.</param>
 internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<RemoteRequest> release)
 {
     private readonly Dictionary<(RequestId Id, int Attempt), (RemoteRequest Remote, int Owner)> _requests = [];
@@ -21,8 +21,8 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
 
     /// <summary>Starts tracking a request, and becomes responsible for releasing its in-flight capacity.</summary>
     /// <returns>
-    /// False if the request must be dropped, because it repeats a client's attempt that is in flight. The reply to a small copy
-    /// could otherwise release the charge of a large one.
+    /// False if the request must be dropped, because a client request with the same ID and attempt number is in flight.
+    /// Otherwise, a client could free the capacity that a large request holds by sending a small duplicate.
     /// </returns>
     public bool TryAdd(RemoteRequest remote, int owner, long nowMs)
     {
@@ -49,8 +49,8 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
     }
 
     /// <summary>
-    /// Returns the request to which a reply belongs, or null if it is not tracked. The request stays tracked only if another
-    /// reply follows.
+    /// Returns the request to which a reply belongs, or null if it is not tracked. The request stays tracked only if this is an
+    /// interim reply.
     /// </summary>
     public RemoteRequest? Take(Reply reply)
     {
@@ -73,7 +73,7 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
         return lost;
     }
 
-    /// <summary>Releases the charges of the requests whose replies are overdue. A late reply is still relayed.</summary>
+    /// <summary>Stops counting overdue requests towards their clients' in-flight limits. A late reply is still relayed.</summary>
     public void OnTick(long nowMs)
     {
         while (_charged.TryPeek(out var oldest) && (oldest.Charge == default || nowMs - oldest.ArrivedMs >= maxChargeMs))

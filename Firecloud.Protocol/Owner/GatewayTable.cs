@@ -19,7 +19,9 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
 
     public Requester From { get; } = from;
 
-    /// <summary>Gets the flow of the gateway's requests, which is closed when the gateway is evicted from the table.</summary>
+    /// <summary>
+    /// Gets the fair-queuing flow for the gateway's requests. The flow is closed when the gateway is evicted from the table.
+    /// </summary>
     public Flow Flow { get; } = new(from.Principal ?? "");
 
     /// <summary>

@@ -28,7 +28,7 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     private readonly Queue<(ShardKeys Keys, KeyState State)> _smallQueue = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _mainQueue = new();
 
-    // Collection pages and tombstones have separate eviction queues. Pages are evicted as soon as they are idle, because their
+    // B+-tree pages and tombstones have separate eviction queues. Pages are evicted as soon as they are idle, because their
     // readers cache them. Tombstones stay much longer than values, and would otherwise delay the eviction of values.
     private readonly Queue<(ShardKeys Keys, KeyState State)> _pages = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _deletedPages = new();
@@ -78,8 +78,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
             var isUsed = state.AccessCount > (queue == _smallQueue ? 1 : 0);
             if (isUsed || !keys.TryEvict(state))
             {
-                // Promote the key from the probationary queue to the main queue if it was accessed again or has pending work.
-                // Otherwise, tombstones that cannot be purged while a member is down would fill the probationary queue.
+                // Promote the key from the small queue to the main queue if it was accessed again or has pending work. Otherwise,
+                // tombstones that cannot be purged while a member is down would fill the small queue.
                 state.AccessCount = 0;
                 _mainQueue.Enqueue((keys, state));
                 retained++;

@@ -52,7 +52,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         owner.OnLoaded(state, call.Initiator);
     }
 
-    /// <summary>Returns the key that waits for a Prepare call or its pull, or null if the call is obsolete.</summary>
+    /// <summary>Returns the state of the key that the given Prepare call is loading, or null if the call is obsolete.</summary>
     public KeyState? FindWaiting(RecordCall prepare) =>
         keys.Find(prepare.Key) is { } state && state.PendingPrepare == prepare ? state : null;
 
@@ -60,7 +60,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     /// Sends an interim reply to the requests that wait for the record from the previous cell, so that they stop counting towards
     /// their gateways' in-flight limits.
     /// </summary>
-    /// <param name="prepare">The Prepare call that the pull follows.</param>
+    /// <param name="prepare">The Prepare call that found no record in this cell.</param>
     /// <param name="notifiedCount">The number of waiting requests that have already received this reply.</param>
     /// <returns>The number of waiting requests.</returns>
     public int NotifyWaiting(RecordCall prepare, int notifiedCount)
@@ -82,7 +82,9 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             Refuse(state, status);
     }
 
-    /// <summary>Handles the result of the pull that followed a Prepare call.</summary>
+    /// <summary>
+    /// Handles the result of pulling a record from the shard's previous cell, after a Prepare call found none in this cell.
+    /// </summary>
     public void OnPulled(RecordCall prepare, in OperationResult result)
     {
         context.Calls.ReleaseMemory(prepare);
@@ -91,7 +93,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         state.PendingPrepare = null;
         if (result.Kind != ResultKind.Done || CellCodec.DecodePulled(result.Value) is not var (pulled, purgeWatermark))
         {
-            // A pull that was lost or delayed does not show that the source is unavailable, so the gateways must try again.
+            // A timeout or a busy result does not prove that the source cell is unavailable. Reply Busy, so that the gateways
+            // retry.
             var status = result.Reason is RefusalCode.TimedOut or RefusalCode.Busy
                 ? ReplyStatus.Busy
                 : ReplyStatus.SourceUnavailable;
@@ -105,7 +108,10 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         owner.OnLoaded(state, prepare.Initiator);
     }
 
-    /// <summary>Writes the value from a backup, unless a newer record has survived. The operation is idempotent.</summary>
+    /// <summary>
+    /// Writes the value from a backup, unless the key's record has survived the data loss and is at least as new. The operation
+    /// is idempotent.
+    /// </summary>
     public void Restore(KeyState state, PendingOperation pending, bool confirmed)
     {
         var (placement, latest) = (context.Configuration.Placement, state.Latest!);
@@ -116,7 +122,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
     }
 
-    // If the previous cell is unavailable, a waiting restore supplies the record, so that no other request finds the key absent.
+    // Called when the shard's previous cell is unavailable. If a restore request is waiting for the key, its value is written
+    // first, so that the other waiting requests do not see the key as absent.
     private bool TryLoadFromBackup(KeyState state, RecordCall prepare)
     {
         if (

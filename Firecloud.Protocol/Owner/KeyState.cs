@@ -42,7 +42,10 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>Gets or sets the requests that are waiting for a transaction's lock, or null if there are none.</summary>
     public LockQueue? LockQueue { get; set; }
 
-    /// <summary>Gets or sets the latest lock with a long timeout for which a request has waited, or null.</summary>
+    /// <summary>
+    /// Gets or sets the deadline of the last long-timeout transaction lock that blocked a request, or null. The deadline is kept
+    /// with the key, because such a lock can outlast the waiting requests.
+    /// </summary>
     public LongLock? LongLock { get; set; }
 
     /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>Determines when the leases of one shard's records have started, including those of previous owners.</summary>
+/// <summary>Estimates the lease start times of one shard's records, including records that previous owners wrote.</summary>
 internal sealed class LeaseStarts(ProposerContext context)
 {
     // The time at which a quorum first promised the current ballot. After that, no write under a lower ballot can be chosen.

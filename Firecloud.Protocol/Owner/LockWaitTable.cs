@@ -4,7 +4,7 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>The requests that wait for the lock of one key.</summary>
+/// <summary>The requests that wait for the transaction lock on one key.</summary>
 internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
 {
     public TransactionExecutor Executor => executor;
@@ -17,20 +17,31 @@ internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
     /// </summary>
     public List<(PendingOperation Pending, long Rank, long ArrivedMs)> Waiters { get; } = [];
 
-    /// <summary>Gets or sets the time at which the current lock is resolved, on the monotonic clock in milliseconds.</summary>
+    /// <summary>
+    /// Gets or sets the deadline after which the current transaction lock is overdue and must be resolved, in monotonic
+    /// milliseconds.
+    /// </summary>
     public long ResolveAtMs { get; set; }
 }
 
-/// <summary>The version of a lock, and the time at which it is resolved, on the monotonic clock in milliseconds.</summary>
+/// <summary>
+/// Identifies a long-timeout transaction lock by its version, and holds the time at which it becomes overdue, in monotonic
+/// milliseconds.
+/// </summary>
 internal sealed record LongLock(RecordVersion Version, long ResolveAtMs);
 
-/// <summary>Bounds the number, the memory and the waiting time of the requests that wait for locks at one coordinator.</summary>
+/// <summary>
+/// Tracks the requests that wait for transaction locks at one coordinator, and limits their count, memory and waiting time.
+/// </summary>
 internal sealed class LockWaitTable(ProposerLimits limits)
 {
-    /// <summary>The maximum length of one queue. It bounds the cost of a Finish, which visits every waiting request.</summary>
+    /// <summary>
+    /// The maximum number of waiting requests per key. It bounds the cost of unlocking a key, which visits all of them.
+    /// </summary>
     public const int MaxWaitersPerKey = 1024;
 
-    // If others have filled the table, a principal that uses less than 1/32 of each limit may still fill it to twice the limits.
+    // A principal (user or client) that uses less than 1/32 of each limit may still add requests to a full table, until the table
+    // reaches twice its limits. Heavy users therefore cannot lock out light ones.
     private const int SmallShareDivisor = 32;
 
     private const long MaxResumedBytesPerTick = 8 << 20;
@@ -41,13 +52,17 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     private long _bytes;
     private long _resumedBytes;
 
-    /// <summary>Gets a value indicating whether no request waits and no lock must be resolved.</summary>
+    /// <summary>Gets a value indicating whether there are no waiting requests and no overdue transaction locks.</summary>
     public bool IsIdle => _count == 0 && Overdue.Count == 0;
 
-    /// <summary>Gets the locks that must be resolved. The coordinator removes them.</summary>
+    /// <summary>
+    /// Gets the transaction locks that have timed out. The coordinator drains this list and resolves each lock.
+    /// </summary>
     public List<OverdueLock> Overdue { get; } = [];
 
-    /// <summary>Returns true if a request may wait in a queue, which is null if no request waits for the key yet.</summary>
+    /// <summary>
+    /// Returns true if the limits allow another request to wait for a key. Pass a null queue if the key has no waiters yet.
+    /// </summary>
     public bool CanAdd(LockQueue? queue, PendingOperation pending)
     {
         var queueLength = queue?.Waiters.Count ?? 0;
@@ -61,7 +76,8 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     }
 
     /// <summary>
-    /// Requests the resolution of an overdue lock, and charges the work to the principal with the fewest waiting requests.
+    /// Schedules an overdue transaction lock for resolution. Among the principals that wait for the key, the one with the fewest
+    /// waiting requests is charged for the work.
     /// </summary>
     public void ReportOverdue(LockQueue queue, TransactionLock held)
     {
@@ -98,10 +114,10 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     }
 
     /// <summary>
-    /// Counts the value that a request reads or copies when it stops waiting. The request is no longer charged to a window, so
-    /// nothing else limits the size of the replies that the removal of one lock causes.
+    /// Charges the value's size to a per-tick byte budget before a waiting request resumes. Waiting requests do not count towards
+    /// the in-flight limits, so without this budget one unlock could cause an unbounded burst of large replies.
     /// </summary>
-    /// <returns>False if the request must be refused as busy, so that it is charged again when its gateway resends it.</returns>
+    /// <returns>False if the budget is used up. The request must then be refused as busy, and its gateway resends it.</returns>
     public bool TryResume(Operation operation, Record record)
     {
         if (operation.Kind == OperationKind.Lock)

@@ -32,7 +32,9 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>
         CreateDoneReply(request, chosen, outcome, isOutcomeRecorded: false, default, default, valueKnown: false, 0, default);
 
-    /// <summary>Returns the requests of a key to their gateways, because the owner has lost the shard.</summary>
+    /// <summary>
+    /// Replies to all pending requests for a key after the owner has lost the shard, so that their gateways can retry.
+    /// </summary>
     /// <param name="state">The state of the key.</param>
     /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
     public void Abandon(KeyState state, ReplyStatus unsentStatus)
@@ -120,7 +122,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         FromCurrentRecord(request, record, Outcome.Applied) with
         {
             AssignedVersion = readVersion,
-            // A key with no recorded change may have had a tombstone that was purged. The watermark bounds that version.
+            // For an absent key, report the version of its last deletion. If none is recorded, the tombstone may have been
+            // purged, so report the deduplication watermark as an upper bound.
             VisibleVersion =
                 record.Value is not null ? record.VisibleVersion
                 : record.Modified.IsNone ? record.DedupWatermark

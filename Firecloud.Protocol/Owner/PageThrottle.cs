@@ -3,10 +3,13 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>Counts the pages that an owner writes and deletes, and slows down their writers while garbage accumulates.</summary>
+/// <summary>
+/// Counts the B+-tree pages that a shard owner writes and deletes, and throttles writers while page garbage collection is behind.
+/// </summary>
 internal sealed class PageThrottle
 {
-    // A sample must outlast the garbage collector's listing phase and grace period, during which it deletes nothing.
+    // The sampling period must be longer than the page garbage collector's listing phase and grace period, because no pages are
+    // deleted during those.
     private readonly WriteThrottle _throttle = new(sampleMs: 5000, releaseMs: 30_000, maxMsPerItem: 2);
     private long _measuredDeletes;
 
@@ -23,7 +26,10 @@ internal sealed class PageThrottle
         _measuredDeletes = Deleted;
     }
 
-    /// <summary>Charges a new page to its gateway. The put itself is not delayed, because its writer holds a lock.</summary>
+    /// <summary>
+    /// Counts a B+-tree page write or delete, and charges a write to the sending gateway. The delay is applied later, because the
+    /// writer still holds a transaction lock.
+    /// </summary>
     public void OnPageWritten(ulong gateway, Record record, long nowMs)
     {
         if (record.IsTombstone)
@@ -35,7 +41,10 @@ internal sealed class PageThrottle
         _throttle.Charge(gateway, 1, nowMs);
     }
 
-    /// <summary>Returns the delay of a Finish operation, which is 0 unless it writes a tree that has pages.</summary>
+    /// <summary>
+    /// Returns the throttling delay for a transaction's Finish operation, in milliseconds. The delay is 0 unless the operation
+    /// writes the root of a B+-tree that has pages.
+    /// </summary>
     public int GetDelayMs(Request finish, long nowMs) =>
         TreeRoot.GetPageCount(finish.Operation.ValueKind, finish.Operation.Value) > 0
             ? _throttle.Charge(finish.Id.Client, 0, nowMs)

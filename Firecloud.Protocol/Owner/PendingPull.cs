@@ -6,18 +6,18 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// An owner's request for the last record of a key in the cell from which the shard is being imported. See "Pulling a record" in
-/// docs/internals/cells.md.
+/// A pull, which is a shard owner's request to fetch a key's latest record from the source cell of a shard move. See "Pulling a
+/// record" in docs/internals/cells.md.
 /// </summary>
 internal sealed class PendingPull : PendingRequest
 {
     // The waiting requests must receive a reply before their gateways time out and make another member take over the shard.
     private const int MaxWaitMs = 900;
 
-    // A pull outlasts the requests that wait for it. Otherwise, no pull from a slow source would ever complete.
+    // The timeout is much longer than client requests wait (MaxWaitMs), so that a slow source cell can still deliver the record.
     private const int PullTimeoutMs = 10_000;
 
-    // Pulls have their own flow, so that they do not wait behind the clients of the source cell.
+    // Record pulls have their own fair-queuing flow, so that they do not queue behind client requests to the source cell.
     private static readonly Flow Pulls = new("(pulls)");
 
     private readonly RecordCall _prepare;
@@ -30,21 +30,28 @@ internal sealed class PendingPull : PendingRequest
         : base(prepare.Key, Operation.Pull(move.Epoch), PullTimeoutMs) =>
         (_prepare, Cell, Flow, IsInternal, IsUrgent) = (prepare, move.Source!.Cell, Pulls, true, true);
 
-    /// <summary>Gets or sets a callback that runs when the pull ends. It receives true if the pull has succeeded.</summary>
+    /// <summary>
+    /// Gets or sets a callback that runs when this request to the source cell ends. Its Boolean argument is true on success.
+    /// </summary>
     public Action<PendingPull, bool>? Ended { get; set; }
 
-    /// <summary>Gets a value indicating whether the owner has lost the ballot under which it needed the record.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the record is no longer needed, because the shard owner has lost its ballot.
+    /// </summary>
     public bool IsObsolete => Loader.FindWaiting(_prepare) is null;
 
     /// <summary>
-    /// Gets the source cell of the move. The gateway's map is not used, because it may show the move as finished although the
-    /// source has since lost that state.
+    /// Gets the source cell of the shard move. The cell is set explicitly, because the gateway's cluster map may already show the
+    /// move as finished and would then route the request to the wrong cell.
     /// </summary>
     internal override int? Cell { get; }
 
     private KeyLoader Loader => _prepare.Owner!.Loader;
 
-    /// <summary>Sends the replies that are due to the waiting requests.</summary>
+    /// <summary>
+    /// Sends interim replies to the waiting requests if the source cell has stalled, and refuses them as busy once they have
+    /// waited too long.
+    /// </summary>
     public void OnTick(long nowMs, bool isSourceStalled)
     {
         if (isSourceStalled)
@@ -56,7 +63,8 @@ internal sealed class PendingPull : PendingRequest
     }
 
     /// <summary>
-    /// Ends a pull that was never sent. It fails as busy, so that a restore does not conclude that the source has lost the key.
+    /// Refuses the waiting requests with the given status, without contacting the source cell. This pull then completes as busy,
+    /// because that result is treated as transient and not as a failure of the source cell.
     /// </summary>
     public void Refuse(ReplyStatus status)
     {

@@ -105,7 +105,7 @@ internal sealed class Proposer
             owner.Submit(request, origin);
     }
 
-    /// <summary>Returns false if a request must be rejected because of the location of its shard.</summary>
+    /// <summary>Returns true if this cell's role for the key's shard allows it to execute the request.</summary>
     public bool IsForThisCell(Request request)
     {
         var isPull = request.Operation.Kind == OperationKind.Pull;
@@ -231,7 +231,8 @@ internal sealed class Proposer
     /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
     public bool Owns(int shard) => _shards[shard] is { IsOwner: true };
 
-    // A suspended cell still refers a gateway to the cell that its map shows.
+    // Creates the reply for a shard that this cell does not serve. Even a suspended cell redirects the gateway if the cluster map
+    // assigns the shard to another cell.
     private Reply NotServed(Request request, int shard)
     {
         var (placement, moved) = (Configuration.Placement, NotExecuted(request, shard, ReplyStatus.Moved));
@@ -332,7 +333,8 @@ internal sealed class Proposer
         }
     }
 
-    // Returns the latest record of a sealed shard. The record need not be chosen, because the importing cell writes it again.
+    // Replies to the target cell of a shard move with a key's latest record. A quorum need not have accepted the record, because
+    // the target cell writes it to its own quorum before using it.
     private void OnPullRead(RecordCall call)
     {
         var (votes, pull) = (Configuration.Votes, call.ReadOperation);
@@ -399,7 +401,7 @@ internal sealed class Proposer
         : !Reachability.HasDiskSpace && request.Attempt == 1 && RequiresDiskSpace(request) ? ReplyStatus.DiskFull
         : null;
 
-    // A change of the configuration is admitted, because it is how full disks are replaced or relieved of their shards.
+    // Configuration changes are allowed on full disks, because they are needed to replace a full member or to move shards away.
     private static bool RequiresDiskSpace(Request request) =>
         TransactionKeys.IsSlot(request.Key.Span)
             ? CommitRecord.StoresValues(request.Operation.Value)

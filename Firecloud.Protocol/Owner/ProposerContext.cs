@@ -30,10 +30,11 @@ internal sealed class ProposerContext
         Router = previous?.Router;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
-        // Lift the expiration limit slowly, because a higher write rate causes more expirations only after the keys' TTL.
+        // Release the expiration throttle slowly, because a higher write rate causes more expirations only one TTL later.
         ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
         PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
-        // Throttle the creation of commit slots only if a cleanup pass lasts as long as the interval between two passes.
+        // Throttle the creation of transaction commit slots only if their cleanup cannot keep up, which means that one cleanup
+        // pass lasts for the entire cleanup interval.
         var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         Pages = previous?.Pages ?? new PageThrottle();
@@ -82,17 +83,21 @@ internal sealed class ProposerContext
     /// <summary>Gets the throttle for deletes, which follows the rate at which the slowest member accepts tombstones.</summary>
     public WriteThrottle PurgeThrottle { get; }
 
-    /// <summary>Gets the throttle for the creation of commit slots, which precedes the locks of a transaction.</summary>
+    /// <summary>
+    /// Gets the throttle for creating commit slots. A transaction creates its commit slot before it locks any key.
+    /// </summary>
     public WriteThrottle SlotThrottle { get; }
 
     public PageThrottle Pages { get; }
 
     public BulkWritePacer BulkWrites { get; } = new();
 
-    /// <summary>Gets or sets the sum of <see cref="WriteThrottle.CountItems"/> over the values that have expired.</summary>
+    /// <summary>
+    /// Gets or sets the total size of all expired values, in the units of <see cref="WriteThrottle.CountItems"/>.
+    /// </summary>
     public long ExpiredValueItems { get; set; }
 
-    /// <summary>Gets or sets the number of writes whose replies have asked for a delay.</summary>
+    /// <summary>Gets or sets the number of writes that were throttled by asking the gateway to delay the result.</summary>
     public long ThrottledWrites { get; set; }
 
     /// <summary>Gets or sets the router of the local gateway, which knows the cells that are unavailable.</summary>
@@ -114,7 +119,10 @@ internal sealed class ProposerContext
     /// <param name="ballot">The current ballot of the shard.</param>
     public RecordVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
 
-    /// <summary>Charges a write to the background work that it causes, and returns its delay in milliseconds.</summary>
+    /// <summary>
+    /// Accounts for the background work that a write will cause, such as expiration or tombstone purging, and returns how long to
+    /// delay the write's result, in milliseconds.
+    /// </summary>
     public int Throttle(Request request, Record? previous, Record record)
     {
         var isPage = PageKeys.Contains(request.Key.Span);
@@ -149,7 +157,8 @@ internal sealed class ProposerContext
             : record.EffectiveExpiresAt != 0 && previous is not { EffectiveExpiresAt: not 0 } ? ExpirationThrottle
             : null;
         var delayMs = throttle?.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), NowMs) ?? 0;
-        // A conditional write, such as SET NX PX, may acquire an application's lock, which must not expire during the delay.
+        // Do not delay a conditional write with a short TTL, such as SET NX PX. It may acquire an application's lock, which could
+        // expire during the delay.
         var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - WallMs < WriteThrottle.MinDelayedLockMs;
         return expiresSoon && request.Operation is { IsBlind: false, Step: null } ? 0 : delayMs;
     }

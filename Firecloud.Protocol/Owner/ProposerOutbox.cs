@@ -22,7 +22,10 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
 
     public List<(IRequestOrigin Origin, Reply Reply)> Replies { get; } = [];
 
-    /// <summary>Gets the requests for the records of imported keys, which the coordinator submits to its gateway.</summary>
+    /// <summary>
+    /// Gets the queued requests to fetch records from the source cell of a shard move. The coordinator submits them to its
+    /// gateway.
+    /// </summary>
     public List<PendingPull> Pulls { get; } = [];
 
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));

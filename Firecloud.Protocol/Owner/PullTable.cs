@@ -16,7 +16,7 @@ internal sealed class PullTable(Gateway gateway, int maxPending)
 
     private readonly int _maxPulls = Math.Max(64, maxPending / 8);
     private readonly HashSet<PendingPull> _pulls = [];
-    private long? _silentSinceMs; // The time since which pulls have been running or failing without any success.
+    private long? _silentSinceMs; // The start of the current period in which no request to the source cell has succeeded.
 
     public void Start(PendingPull pull, long nowMs)
     {
@@ -46,7 +46,7 @@ internal sealed class PullTable(Gateway gateway, int maxPending)
         }
     }
 
-    /// <summary>Forgets a stall, because the next epoch may have another source.</summary>
+    /// <summary>Resets stall detection, because shards may be imported from a different cell in the new epoch.</summary>
     public void OnEpochChanged() => _silentSinceMs = null;
 
     private bool IsStalled(long nowMs) => nowMs - (_silentSinceMs ??= nowMs) >= StalledAfterMs * gateway.TimeoutMultiplier;

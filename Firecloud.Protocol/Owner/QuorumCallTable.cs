@@ -52,7 +52,8 @@ internal sealed class QuorumCallTable(
 
     /// <summary>
     /// Gets a value indicating whether the table is at half capacity. Maintenance requests from replicas are then ignored to
-    /// leave capacity for clients. The bytes of the backlog do not count, because a failed member would stop all expiration.
+    /// leave capacity for clients. The retransmission backlog's memory is excluded. Otherwise, one failed member would fill the
+    /// backlog and stop keys from expiring.
     /// </summary>
     public bool IsHalfFull => Count >= limits.MaxInFlightCalls / 2 || Bytes - _backlogBytes >= limits.MaxMemoryBytes / 4;
 
@@ -126,7 +127,10 @@ internal sealed class QuorumCallTable(
     /// <summary>Counts a client request towards the memory limit while it waits for a quorum call to complete.</summary>
     public void ReserveMemory(QuorumCall call, Request request) => ReserveMemory(call, request.Operation.SizeInBytes);
 
-    /// <summary>Counts the memory of a removed call again, because its requests now wait for a pull.</summary>
+    /// <summary>
+    /// Counts a removed Prepare call towards the memory limit again, because its requests keep waiting while the record is
+    /// fetched from another cell.
+    /// </summary>
     public void RetainMemory(RecordCall call) => Bytes += call.SizeInBytes;
 
     /// <summary>Releases the memory of a call that was passed to <see cref="RetainMemory"/>.</summary>
@@ -190,14 +194,16 @@ internal sealed class QuorumCallTable(
         {
             if (Math.Max(call.SentMs, call.BackoffEndMs) > sentUntilMs)
                 continue;
-            // The response of a member that has since lost its state does not count, so an unfinished call needs a new one.
+            // If a member has lost its state since it responded, its response no longer counts, so resend an unfinished call to
+            // it.
             var responded = call.IsDone ? call.Tally.Responded : call.Tally.GetCountedMembers(configuration.Votes);
             var unresponsive = (members & call.Recipients) - responded;
             if (unresponsive.IsEmpty)
                 continue;
             if (call is AcceptCall { IsInBacklog: true } && ++backlogCount > MaxBacklogRetransmitsPerTick)
                 continue;
-            // The interval grows with the age of a call, because a slow member would otherwise receive ever more duplicates.
+            // The retransmission interval grows with the age of a call, because a slow member would otherwise receive ever more
+            // duplicates.
             var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;
             call.BackoffEndMs = NowMs + Math.Clamp(extraMs, 0, 3L * limits.RetransmitAfterMs);
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;

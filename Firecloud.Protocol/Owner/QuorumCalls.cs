@@ -37,7 +37,9 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
     /// <summary>Gets the monotonic time at which the call was created, in milliseconds.</summary>
     public long StartedMs { get; } = startedMs;
 
-    /// <summary>Gets or sets the earliest time from which the next retransmission timeout is measured.</summary>
+    /// <summary>
+    /// Gets or sets the monotonic time at which the backoff ends. The retransmission timeout does not start before this time.
+    /// </summary>
     public long BackoffEndMs { get; set; } = startedMs;
 
     public bool IsDone { get; set; }

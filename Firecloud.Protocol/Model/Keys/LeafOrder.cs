@@ -34,7 +34,9 @@ internal static class LeafOrder
     }
 
     /// <summary>Returns the key after which to start reading the interval's first leaf, or null to read the whole leaf.</summary>
-    /// <remarks>The result is exact for a follow-up page, which starts at the last returned key plus a zero byte.</remarks>
+    /// <remarks>
+    /// The result is exact when a scan resumes, because the interval then starts at the last returned key plus a zero byte.
+    /// </remarks>
     public static Key? GetPrecedingKey(KeyInterval interval) =>
         interval.Start.Length > LeafBytes + 1 ? new Key(interval.Start[LeafBytes..^1]) : null;
 

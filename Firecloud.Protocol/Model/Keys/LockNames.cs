@@ -13,7 +13,7 @@ internal static class LockNames
     /// <summary>Returns the key that stores the lock with the given name. The name is not validated.</summary>
     public static byte[] ToKey(ReadOnlySpan<byte> name) => [.. Prefix, .. name];
 
-    /// <summary>Returns the keys of all locks whose names have the given prefix.</summary>
+    /// <summary>Returns the key interval that contains all locks whose names have the given prefix.</summary>
     public static KeyInterval GetInterval(ReadOnlySpan<byte> namePrefix) => KeyInterval.ForPrefix(ToKey(namePrefix));
 
     /// <summary>Returns true if the key stores a lock.</summary>

@@ -3,8 +3,9 @@ using System.Buffers.Binary;
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Defines the reserved keys that store the pages of trees. The prefix is followed by the length and the bytes of the
-/// collection's key, the tree ID and the page ID. Numbers are big-endian, so the pages of a key and of a tree are adjacent.
+/// Defines the reserved keys that store the B+-tree pages of collections. A page key consists of a fixed prefix, the
+/// length-prefixed collection key, the tree ID and the page ID. Numbers are big-endian, so the pages sort by collection and then
+/// by tree.
 /// </summary>
 internal static class PageKeys
 {
@@ -13,12 +14,12 @@ internal static class PageKeys
 
     public static ReadOnlySpan<byte> Prefix => "\0firecloud\0page\0"u8;
 
-    /// <summary>Gets the interval that contains the keys of all pages.</summary>
+    /// <summary>Gets the interval that contains the keys of all B+-tree pages.</summary>
     public static KeyInterval Interval { get; } = KeyInterval.ForPrefix(Prefix.ToArray());
 
     private static int KeyOffset => Prefix.Length + sizeof(int);
 
-    /// <summary>Returns the interval that contains the pages of all trees that a key has had.</summary>
+    /// <summary>Returns the key interval that contains all pages of a collection's current and former B+-trees.</summary>
     public static KeyInterval GetInterval(Key key) => KeyInterval.ForPrefix(Create(key, 0, 0).Bytes[..^IdBytes]);
 
     public static Key Create(Key key, UInt128 treeId, ulong pageId)
@@ -30,13 +31,13 @@ internal static class PageKeys
         return new Key(bytes);
     }
 
-    /// <summary>Returns true if the bytes are the key of a page.</summary>
+    /// <summary>Returns true if the bytes are the key of a B+-tree page.</summary>
     public static bool Contains(ReadOnlySpan<byte> key) =>
         key.Length > KeyOffset + IdBytes
         && key.StartsWith(Prefix)
         && BinaryPrimitives.ReadInt32BigEndian(key[Prefix.Length..]) == key.Length - KeyOffset - IdBytes;
 
-    /// <summary>Returns the key of the collection to which a page belongs. Any other key is returned unchanged.</summary>
+    /// <summary>Returns the key of the collection to which a B+-tree page belongs. Any other key is returned unchanged.</summary>
     public static ReadOnlySpan<byte> GetCollectionKey(ReadOnlySpan<byte> key) => Contains(key) ? key[KeyOffset..^IdBytes] : key;
 
     public static bool TryParse(ReadOnlySpan<byte> page, out Key key, out UInt128 treeId, out ulong pageId)

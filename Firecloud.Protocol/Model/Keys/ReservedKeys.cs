@@ -10,7 +10,10 @@ internal static class ReservedKeys
 
     private static ReadOnlySpan<byte> Prefix => "\0firecloud\0"u8;
 
-    /// <summary>Gets the prefix of the keys whose next four bytes are their <see cref="Key.ShardHash"/>.</summary>
+    /// <summary>
+    /// Gets the prefix of reserved keys that are placed in a specific shard. The four bytes after the prefix are used as the
+    /// <see cref="Key.ShardHash"/>.
+    /// </summary>
     public static ReadOnlySpan<byte> InShardPrefix => "\0firecloud\0shard\0"u8;
 
     /// <summary>Gets the interval that contains exactly the reserved keys.</summary>
@@ -27,7 +30,9 @@ internal static class ReservedKeys
     /// <param name="name">The name that follows the prefix.</param>
     public static Key Create(string name) => new([.. Prefix, .. Encoding.UTF8.GetBytes(name)]);
 
-    /// <summary>Creates a reserved key with the given <see cref="Key.ShardHash"/>, which can be the index of a shard.</summary>
+    /// <summary>
+    /// Creates a reserved key with the given <see cref="Key.ShardHash"/>. Pass a shard index to place the key in that shard.
+    /// </summary>
     public static Key CreateInShard(uint shardHash, ReadOnlySpan<byte> name)
     {
         byte[] key = [.. InShardPrefix, .. stackalloc byte[sizeof(uint)], .. name];

@@ -6,7 +6,7 @@ internal sealed class RateEstimator
     // The weight of a sample falls to 1/e in this time, so that a slow start or a stall soon stops affecting the estimate.
     private const double DecayMs = 10_000;
 
-    // A longer estimate means that the operation has stalled.
+    // An estimate above this limit is not reported, because the operation has effectively stalled.
     private const double MaxRemainingSeconds = 30 * 24 * 3600;
 
     private (long AtMs, double Completed)? _last;

@@ -28,7 +28,8 @@ internal enum ScoreOptions : byte
     CountsUpdates = 16,
 
     /// <summary>
-    /// The given score is added to the current one, and the result is the bits of the sum (the Redis INCR option).
+    /// The given score is added to the current one, and the result is the new score's IEEE 754 bit pattern (the Redis INCR
+    /// option).
     /// </summary>
     Increment = 32,
 }
@@ -63,13 +64,13 @@ internal static class CollectionEdit
         return Create(ValueKind.SortedSet, EditAction.Add, HashValue.Encode(fields), options);
     }
 
-    /// <summary>Creates an operation that removes members by name and returns their number.</summary>
+    /// <summary>Creates an operation that removes members by name and returns how many were removed.</summary>
     public static Operation Remove(ValueKind kind, IEnumerable<byte[]> names) =>
         Create(kind, EditAction.Remove, CollectionValue.EncodeSet(names));
 
     /// <summary>
-    /// Creates an operation that removes the selected members and returns their number. With <see cref="Operation.ReturnsOld"/>,
-    /// the operation also returns the removed members as a collection.
+    /// Creates an operation that removes the selected members and returns how many were removed. With
+    /// <see cref="Operation.ReturnsOld"/>, the operation also returns the removed members as a collection.
     /// </summary>
     public static Operation Remove(ValueKind kind, CollectionQuery query) =>
         Create(kind, EditAction.RemoveSelected, query.Encode());
@@ -77,24 +78,30 @@ internal static class CollectionEdit
     /// <summary>Returns the type of the collection that a valid operand changes.</summary>
     public static ValueKind GetKind(byte[] operand) => (ValueKind)operand[0];
 
-    /// <summary>Returns the type of the hash, set or sorted set whose elements an operation edits, or null.</summary>
+    /// <summary>
+    /// Returns the collection type (hash, set or sorted set) that an operation edits, or null for any other operation.
+    /// </summary>
     public static ValueKind? GetEditedType(Operation operation) =>
         operation.Update?.Change is not { } change ? null
         : change == UpdateChange.EditCollection ? GetKind(operation.Value!)
         : HashEdit.IsHashChange(change) ? ValueKind.Hash
         : null;
 
-    /// <summary>Returns the query by which an edit removes members, or null if the edit names its elements.</summary>
+    /// <summary>
+    /// Returns the query that selects the members to remove, or null if the edit lists its elements explicitly.
+    /// </summary>
     public static CollectionQuery? GetQuery(Operation edit) =>
         edit is { Update.Change: UpdateChange.EditCollection, Value: [_, (byte)EditAction.RemoveSelected, ..] }
             ? CollectionQuery.Decode(edit.Value.AsSpan(HeaderBytes))
             : null;
 
-    /// <summary>Returns the elements that an edit names, in the encoding of a hash.</summary>
+    /// <summary>Returns the elements that are listed in an edit's operand, encoded as hash fields.</summary>
     public static ReadOnlySpan<byte> GetFields(Operation edit) =>
         edit.Value.AsSpan(edit.Update!.Change == UpdateChange.EditCollection ? HeaderBytes : 0);
 
-    /// <summary>Returns true if an operation adds to a score, so that it fails if the sum is not a number.</summary>
+    /// <summary>
+    /// Returns true if the operation increments a sorted set score. Such an operation fails if the new score is NaN.
+    /// </summary>
     public static bool IsIncrement(Operation operation) =>
         operation is { Update.Change: UpdateChange.EditCollection, Value: [_, _, var options, ..] }
         && ((ScoreOptions)options).HasFlag(ScoreOptions.Increment);
@@ -114,7 +121,10 @@ internal static class CollectionEdit
         return isValid ? null : $"The collection edit with the action {action} is not known, or its payload is invalid.";
     }
 
-    /// <summary>Applies a valid edit to a flat collection. An edit of members that changes nothing fails its condition.</summary>
+    /// <summary>
+    /// Applies a validated edit to a collection that is stored as a single value. A set or sorted set edit that changes nothing
+    /// is reported as a failed condition.
+    /// </summary>
     /// <param name="edit">The edit of a hash, a set or a sorted set.</param>
     /// <param name="before">The current collection, or null if the key does not exist.</param>
     /// <param name="after">The resulting collection, or null if no members remain.</param>
@@ -165,7 +175,7 @@ internal static class CollectionEdit
         }
     }
 
-    // Returns the fields to write, or null if a sum is not a number.
+    // Returns the changed members and their new scores as hash fields, or null if an increment produces NaN.
     private static ArrayBufferWriter<byte>? FindScoreChanges(
         byte[]? before,
         ReadOnlySpan<byte> members,
@@ -201,7 +211,7 @@ internal static class CollectionEdit
         return changes;
     }
 
-    // An increment by 0 counts as an update, because only a write stores the result that a retry must return.
+    // An increment by 0 still counts as an update. A retry must return the same score, and only a write stores that result.
     private static bool MayUpdate(double current, double score, ScoreOptions options) =>
         !options.HasFlag(ScoreOptions.OnlyAdd)
         && (score > current || !options.HasFlag(ScoreOptions.OnlyGreater))

@@ -59,7 +59,7 @@ internal record Operation
 
     /// <summary>
     /// Gets the data type with which <see cref="Value"/> is stored. Only an operation that replaces the entire value may specify
-    /// a type other than a string. The other changes of an update imply their type.
+    /// a type other than a string. For a partial update, the kind of change determines the type.
     /// </summary>
     public ValueKind ValueKind { get; init; }
 
@@ -88,7 +88,10 @@ internal record Operation
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
-    /// <remarks>Such an operation never replaces a tree, because the owner could return only the root.</remarks>
+    /// <remarks>
+    /// Such an operation never replaces a collection that is stored as a B+-tree, because the shard owner could return only the
+    /// tree's root as the previous value.
+    /// </remarks>
     public bool ReturnsOld { get; init; }
 
     /// <summary>Gets a value indicating whether a get or update returns the expiration time of the value.</summary>
@@ -114,12 +117,15 @@ internal record Operation
     public bool IsLease { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a put restores a key of a lost cell. <see cref="ExpectedVersion"/> is then the version in
-    /// the backup. See "Restoring one cell" in docs/internals/backups.md.
+    /// Gets a value indicating whether a put restores a key from a backup after its cell has lost its data.
+    /// <see cref="ExpectedVersion"/> is then the version in the backup. See "Restoring one cell" in docs/internals/backups.md.
     /// </summary>
     public bool IsRestore { get; init; }
 
-    /// <summary>Gets a value indicating whether a put or delete is bulk work, which yields to the requests of clients.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a put or delete belongs to a bulk job, such as an import, which has lower priority than
+    /// client requests.
+    /// </summary>
     public bool IsBulk { get; init; }
 
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
@@ -157,17 +163,13 @@ internal record Operation
         };
 
     /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
-    /// <remarks>
-    /// The steps of a transaction are always admitted, because only its commit decides whether values are stored.
-    /// </remarks>
+    /// <remarks>The result is false for transaction steps, because disk space is checked when the transaction commits.</remarks>
     public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null;
 
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;
 
-    /// <summary>
-    /// Gets a value indicating whether the operation is a get, a pull or a step of a transaction that only reads.
-    /// </summary>
+    /// <summary>Gets a value indicating whether the operation is read-only (Get, Peek, Check or Pull).</summary>
     public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull;
 
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
@@ -391,8 +393,8 @@ internal readonly record struct Decision(
     public ValueKind ValueKind { get; init; }
 
     /// <summary>
-    /// Gets the members that a query has removed from a collection, or null for any other write. They take the place of the
-    /// previous value in the result and in the record.
+    /// Gets the members that a query has removed from a collection, or null for any other write. The removed members are returned
+    /// and retained instead of the entire previous value.
     /// </summary>
     public byte[]? Removed { get; init; }
 

@@ -87,7 +87,7 @@ internal sealed class Record
     /// <summary>Gets the value, or null if the record is a tombstone or the key is not stored.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>Gets the data type of <see cref="Value"/>, which is a string if there is no such value.</summary>
+    /// <summary>Gets the data type of <see cref="Value"/>. The type is String if the value is null.</summary>
     public ValueKind ValueKind
     {
         get => _optional?.ValueKind ?? ValueKind.String;
@@ -176,7 +176,7 @@ internal sealed class Record
         }
     }
 
-    /// <summary>Gets the data type of <see cref="Previous"/>, which is a string if there is no such value.</summary>
+    /// <summary>Gets the data type of <see cref="Previous"/>. The type is String if that value is null.</summary>
     public ValueKind PreviousKind
     {
         get => _optional?.PreviousKind ?? ValueKind.String;
@@ -205,8 +205,8 @@ internal sealed class Record
     public bool IsTombstone => Exists && Value is null && Lock is null;
 
     /// <summary>
-    /// Gets a value indicating whether the record is a tombstone that an expiration created. Unlike a delete, an expiration has
-    /// no entry in the deduplication list although its version is above the list's watermark.
+    /// Gets a value indicating whether the record is a tombstone for an expired value. Only a delete adds a deduplication entry,
+    /// so a tombstone is from an expiration if it has no entry and is too recent for the entry to have been evicted.
     /// </summary>
     public bool IsExpiryTombstone
     {
@@ -227,8 +227,8 @@ internal sealed class Record
     public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
 
     /// <summary>
-    /// Gets the time at which the owner must expire the value or resolve the lock, in Unix milliseconds, or 0 if neither is
-    /// needed.
+    /// Gets the time at which the owner must expire the value or resolve an overdue transaction lock, in Unix milliseconds, or 0
+    /// if neither is needed.
     /// </summary>
     public long DueAt => Lock?.OverdueAt ?? EffectiveExpiresAt;
 

@@ -4,8 +4,8 @@ namespace Firecloud.Protocol.Model;
 /// The optional second flags byte of a stored or transmitted record. Most records omit it.
 /// </summary>
 /// <remarks>
-/// Bits 0 to 2 hold the type of the value, and bits 3 to 5 hold the type of the previous value. Bit 6 is set if a
-/// transaction lock follows the byte, and bit 7 is set if the version of an acquisition comes last.
+/// Bits 0 to 2 hold the type of the value, and bits 3 to 5 hold the type of the previous value. Bit 6 is set if a transaction
+/// lock follows the byte, and bit 7 is set if the extension ends with the version at which a distributed lock was acquired.
 /// </remarks>
 /// <param name="ValueKind">The type of <see cref="Record.Value"/>.</param>
 /// <param name="PreviousKind">The type of <see cref="Record.Previous"/>.</param>
@@ -23,11 +23,13 @@ internal readonly record struct RecordExtension(
     private const int HasLock = 1 << (2 * KindBits);
     private const int HasAcquired = HasLock << 1;
 
-    /// <summary>Gets a value indicating whether the byte must be written.</summary>
+    /// <summary>
+    /// Gets a value indicating whether any field has a non-default value, so that the extension must be written.
+    /// </summary>
     public bool IsNeeded =>
         ValueKind != ValueKind.String || PreviousKind != ValueKind.String || Lock is not null || !Acquired.IsNone;
 
-    /// <summary>Returns the extension of a record.</summary>
+    /// <summary>Collects the record's fields that are serialized in the extension.</summary>
     public static RecordExtension From(Record record) => new(record.ValueKind, record.PreviousKind, record.Lock, record.Acquired);
 
     /// <summary>Reads the flags byte and the optional fields that follow it.</summary>

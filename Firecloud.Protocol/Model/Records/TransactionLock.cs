@@ -23,7 +23,9 @@ internal readonly record struct TransactionId(UInt128 Slot, ulong Attempt)
 /// <param name="Id">The attempt that holds the lock.</param>
 /// <param name="SlotVersion">The version that the commit slot must still have for the attempt to commit.</param>
 /// <param name="Priority">The positive rank of the transaction. A lower number means an older transaction.</param>
-/// <param name="TimeoutMs">How long other requests wait before the owner resolves the lock, in milliseconds.</param>
+/// <param name="TimeoutMs">
+/// How long other requests wait before the shard owner treats the lock as abandoned and resolves it, in milliseconds.
+/// </param>
 internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersion, long Priority, int TimeoutMs)
 {
     /// <summary>
@@ -35,7 +37,10 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     /// <summary>The highest <see cref="TimeoutMs"/>, which only a transaction with thousands of keys needs.</summary>
     public const int MaxTimeoutMs = 3000;
 
-    /// <summary>The time after which an owner refuses a waiting request as busy, so that its gateway sends it again.</summary>
+    /// <summary>
+    /// The maximum time that a request waits for a transaction lock, in milliseconds. The shard owner then refuses the request as
+    /// busy, and the gateway resends it.
+    /// </summary>
     public const int MaxWaitMs = 1000;
 
     /// <summary>Gets the version of the record that added the lock. The transaction's write receives this version.</summary>
@@ -60,7 +65,7 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     public void Write(ByteWriter writer)
     {
         Id.Write(writer);
-        writer.WriteVersionOfAnyMember(SlotVersion); // A client supplied this version, so its member may not exist.
+        writer.WriteVersionOfAnyMember(SlotVersion); // Client-supplied, so the member index in it may be invalid.
         writer.WriteSigned(Priority);
         writer.WriteInt32(TimeoutMs);
         writer.WriteVersion(Version);

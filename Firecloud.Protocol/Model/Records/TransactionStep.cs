@@ -1,24 +1,32 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>The arguments that only the operations of a transaction have, and the factory methods for those operations.</summary>
+/// <summary>Holds the transaction-specific arguments of an operation, and creates the operations that transactions use.</summary>
 internal sealed record TransactionStep
 {
-    /// <summary>The <see cref="WaitPriority"/> of a request that waits for any lock, because its sender holds none.</summary>
+    /// <summary>
+    /// The <see cref="WaitPriority"/> of a request that always waits for a locked key. Its sender holds no locks, so waiting
+    /// cannot deadlock.
+    /// </summary>
     public const long AlwaysWaits = 0;
 
-    /// <summary>The <see cref="WaitPriority"/> of a request that receives a conflict instead of waiting for any lock.</summary>
+    /// <summary>
+    /// The <see cref="WaitPriority"/> of a request that immediately fails with a conflict if the key is locked.
+    /// </summary>
     public const long NeverWaits = long.MaxValue;
 
-    /// <summary>Gets a Peek operation that waits for any lock, like a get.</summary>
+    /// <summary>Gets a Peek operation (a transactional read) that always waits until the key is unlocked.</summary>
     public static Operation WaitingPeek { get; } = CreatePeek(AlwaysWaits);
 
     /// <summary>Gets the lock that a Lock operation adds.</summary>
     public TransactionLock? Lock { get; init; }
 
-    /// <summary>Gets the priority with which a Lock or Peek operation waits. It waits only for a younger transaction.</summary>
+    /// <summary>
+    /// Gets the priority that decides whether a Lock or Peek operation waits for a locked key. The operation waits only if a
+    /// younger transaction holds the lock.
+    /// </summary>
     public long WaitPriority { get; init; }
 
-    /// <summary>Gets the attempt whose lock a Finish operation removes.</summary>
+    /// <summary>Gets the transaction attempt whose lock a Finish operation removes.</summary>
     public TransactionId Id { get; init; }
 
     /// <summary>Gets a value indicating whether a Finish operation also replaces or deletes the value.</summary>
@@ -27,7 +35,9 @@ internal sealed record TransactionStep
     /// <summary>Gets the lease duration of the value that a Finish operation writes, in milliseconds, or 0.</summary>
     public long LeaseMs { get; init; }
 
-    /// <summary>Creates an operation that locks a key and returns its state, like <see cref="CreatePeek"/>.</summary>
+    /// <summary>
+    /// Creates an operation that locks a key for a transaction and reads it. <see cref="CreatePeek"/> describes the result.
+    /// </summary>
     public static Operation CreateLock(TransactionLock transactionLock, long waitPriority) =>
         new()
         {
@@ -52,7 +62,9 @@ internal sealed record TransactionStep
     public static Operation CreateCheck(RecordVersion readVersion) =>
         new() { Kind = OperationKind.Check, ExpectedVersion = readVersion };
 
-    /// <summary>Creates an operation that removes an attempt's lock, if the key still has it, and applies the write.</summary>
+    /// <summary>
+    /// Creates an operation that removes a transaction attempt's lock, if the key still has it, and applies the write.
+    /// </summary>
     /// <param name="id">The attempt.</param>
     /// <param name="write">The committed write, or null to leave the value unchanged.</param>
     public static Operation CreateFinish(TransactionId id, TransactionWrite? write) =>
@@ -70,7 +82,7 @@ internal sealed record TransactionStep
             },
         };
 
-    /// <summary>Returns the reason why the operation that has this step is invalid, or null if it is valid.</summary>
+    /// <summary>Validates this step and its enclosing operation. Returns an error message, or null if both are valid.</summary>
     public string? Validate(Operation operation) =>
         LeaseMs is < 0 or > Operation.MaxLeaseMs || (LeaseMs > 0 && operation.ExpiresAt == 0)
             ? $"The lease duration is {LeaseMs} ms, but it must be at most {Operation.MaxLeaseMs} ms and have an expiration time."

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Totals over the keys of users in one replica. Reserved keys and tombstones do not count.</summary>
+/// <summary>Summary statistics for the user keys in one replica, excluding reserved keys and tombstones.</summary>
 /// <param name="Keys">The number of keys that have a value.</param>
 /// <param name="Expiring">The number of keys whose value has an expiration time.</param>
 /// <param name="Locked">The number of keys that a transaction has locked, with or without a value.</param>

@@ -32,8 +32,8 @@ internal sealed class KeyTransaction
     public Record Current => _record;
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Current"/> must be written. Creating and deleting a key is a change, because it
-    /// must abort the transactions that watch the key.
+    /// Gets a value indicating whether <see cref="Current"/> must be written. Creating a key and deleting it again also counts as
+    /// a change, because that must abort the transactions that watch the key.
     /// </summary>
     public bool HasChanges { get; private set; }
 
@@ -42,7 +42,7 @@ internal sealed class KeyTransaction
     /// </summary>
     public TreeRoot? ChangedTree { get; set; }
 
-    /// <summary>Gets a value indicating whether the key has a value neither before nor after the operations.</summary>
+    /// <summary>Gets a value indicating whether the key is absent both before and after the operations.</summary>
     public bool StaysAbsent => _initial.Value is null && _record.Value is null;
 
     /// <summary>
@@ -85,7 +85,9 @@ internal sealed class KeyTransaction
             saved.ChangedTree
         );
 
-    /// <summary>Replaces the placeholder of <see cref="ChangedTree"/> with the encoded root.</summary>
+    /// <summary>
+    /// Sets the current value to the encoded root of <see cref="ChangedTree"/>, replacing the placeholder value.
+    /// </summary>
     public void SetEncodedTree(byte[] root) =>
         (_record, ChangedTree) = (CreateRecord(root, _record.ValueKind, _record.ExpiresAt, _record.LeaseMs), null);
 

@@ -8,7 +8,7 @@ internal static class LastBackup
     /// <summary>Gets the key, which only administrators may access.</summary>
     public static Key Key { get; } = ReservedKeys.Create("last-backup");
 
-    /// <summary>Creates the operation that stores a time, in milliseconds since the Unix epoch.</summary>
+    /// <summary>Creates the operation that stores the backup's start time, in milliseconds since the Unix epoch.</summary>
     public static Operation CreateWrite(long unixMs)
     {
         var value = new byte[sizeof(long)];
@@ -16,10 +16,10 @@ internal static class LastBackup
         return Operation.Put(value);
     }
 
-    /// <summary>Returns the time in a value of the key, or 0 if the key has no valid value.</summary>
+    /// <summary>Decodes the stored backup time in Unix milliseconds. Returns 0 if the value is missing or invalid.</summary>
     public static long DecodeUnixMs(byte[]? value) => BinaryPrimitives.TryReadInt64LittleEndian(value, out var ms) ? ms : 0;
 
-    /// <summary>Returns true if a request reads the key or stores a time in it.</summary>
+    /// <summary>Returns true if the operation reads the last-backup key or writes a timestamp to it.</summary>
     public static bool IsAccess(Key key, Operation operation) =>
         key == Key
         && operation

@@ -100,7 +100,9 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// </summary>
     internal bool HasExpired { get; init; }
 
-    /// <summary>Gets a value indicating whether the shard owner has asked the gateway to delay this result.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the shard owner has asked the gateway to delay this result to slow down the writer.
+    /// </summary>
     internal bool IsThrottled { get; init; }
 
     /// <summary>

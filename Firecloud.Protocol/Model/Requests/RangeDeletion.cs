@@ -10,7 +10,10 @@ internal sealed record RangeDeletion(long Deleted, KeyInterval? Remaining, Opera
     public int Unknown { get; init; }
 
     /// <summary>Returns the failure to report for a batch of deletes, or null if all of them completed.</summary>
-    /// <remarks>An unknown outcome takes precedence, because a refusal would claim that nothing else was deleted.</remarks>
+    /// <remarks>
+    /// An unknown outcome takes precedence, because reporting a refusal would wrongly imply that none of the failed deletes took
+    /// effect.
+    /// </remarks>
     public static OperationResult? SelectFailure(OperationResult[] results) =>
         results
             .Where(r => r.Kind != ResultKind.Done)

@@ -26,7 +26,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
 
     /// <summary>
     /// Validates a request like <see cref="Validate"/>, but also accepts the key of a lock, in which case the key size limit
-    /// applies to the lock's name. Use this method only after the keys that a user supplied were checked not to be reserved.
+    /// applies to the lock's name. The caller must already have rejected any reserved key that a user supplied.
     /// </summary>
     internal string? ValidateKeyOrLock(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false)
     {
@@ -59,13 +59,13 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// </summary>
     internal long MaxCommitBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
 
-    /// <summary>Gets the size above which a node of a tree splits, in bytes.</summary>
+    /// <summary>Gets the size above which a B+-tree node splits, in bytes.</summary>
     internal int PageBytes => Math.Clamp(MaxValueBytes / 4, 32, 3800);
 
-    /// <summary>Gets the maximum size of the pages that one command reads, in bytes.</summary>
+    /// <summary>Gets the maximum total size of the B+-tree pages that one command may read, in bytes.</summary>
     internal long MaxTreeReadBytes => Math.Max(64 << 20, 4 * MaxCommitBytes);
 
-    /// <summary>Gets the maximum size of the pages that one command writes, in bytes.</summary>
+    /// <summary>Gets the maximum total size of the B+-tree pages that one command may write, in bytes.</summary>
     internal long MaxTreeWriteBytes => Math.Max(4096L * PageBytes, 4 * MaxCommitBytes);
 
     /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>

@@ -1,6 +1,8 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Identifies a write whose outcome is unknown, so that its sender can fence it.</summary>
+/// <summary>
+/// Identifies a write whose outcome is unknown, so that its sender can fence it (prevent it from taking effect later).
+/// </summary>
 /// <remarks>
 /// A fence is a further attempt of the same request, with an operation that changes nothing. The owner stores it in the key's
 /// deduplication list, so no earlier attempt can take effect after the fence is done.

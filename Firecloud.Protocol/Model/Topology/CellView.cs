@@ -5,12 +5,13 @@ namespace Firecloud.Protocol.Model;
 /// <summary>A snapshot of what a node or a client knows about the cells of its cluster. The snapshot may be outdated.</summary>
 /// <param name="Placement">The home cell and the newest known map.</param>
 /// <param name="Responsive">
-/// The responsive members of every other cell, by the number of the cell. Successive snapshots share a list until it changes.
+/// The responsive members of every other cell, keyed by cell number. Successive snapshots share a list until it changes.
 /// </param>
 internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IReadOnlyList<Member>> Responsive)
 {
     /// <summary>
-    /// Gets the reason why each other cell is suspended or contradicts the map. The entry of a healthy cell is null.
+    /// Gets an error message for each remote cell that is suspended or contradicts the cluster map, keyed by cell number. The
+    /// entry is null for a healthy cell.
     /// </summary>
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
 }

@@ -3,7 +3,7 @@
 // merged in any order.
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Specifies the stage in the life of a cell. A cell only advances to later stages.</summary>
+/// <summary>Specifies the lifecycle stage of a cell. A cell only advances to later stages.</summary>
 internal enum CellState : byte
 {
     /// <summary>The cell may receive shards.</summary>
@@ -31,8 +31,8 @@ internal enum BalancerMode : byte
 
 /// <summary>A replica group that serves a subset of the shards.</summary>
 /// <param name="Id">The number of the cell. The first cell of a cluster has the number 0.</param>
-/// <param name="State">The stage in the life of the cell.</param>
-/// <param name="Configuration">The members and votes. Its epoch is that of the last change or epoch jump.</param>
+/// <param name="State">The cell's lifecycle stage.</param>
+/// <param name="Configuration">The members and votes. The epoch may be older than the cell's current epoch.</param>
 internal sealed record Cell(int Id, CellState State, Configuration Configuration)
 {
     /// <summary>
@@ -51,8 +51,8 @@ internal sealed record Cell(int Id, CellState State, Configuration Configuration
 /// <summary>The cell that serves a shard.</summary>
 /// <param name="Cell">The number of the cell.</param>
 /// <param name="Epoch">
-/// The epoch in which the previous cell sealed the shard, or 0 if the shard has never moved. All versions that earlier cells
-/// assigned have a lower epoch, and all versions that <paramref name="Cell"/> assigns have at least this epoch.
+/// The epoch in which the previous cell sealed (stopped serving) the shard, or 0 if the shard has never moved. All versions that
+/// earlier cells assigned have a lower epoch, and all versions that <paramref name="Cell"/> assigns have at least this epoch.
 /// </param>
 /// <param name="Source">The previous location while the records are still being copied from it, otherwise null.</param>
 internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source = null)
@@ -69,7 +69,10 @@ internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source
     /// <summary>Gets the epoch in which the shard was last moved, or reclaimed after a loss of state.</summary>
     public uint LastEpoch => Math.Max(Epoch, ReclaimEpoch);
 
-    /// <summary>Returns true if this location belongs to a later move or reclaim, or to a later step of the same move.</summary>
+    /// <summary>
+    /// Returns true if this shard location supersedes the other, because the shard has since been moved or reclaimed, or the same
+    /// move has progressed further.
+    /// </summary>
     public bool IsNewerThan(ShardLocation other) =>
         LastEpoch > other.LastEpoch || (LastEpoch == other.LastEpoch && Source is null && other.Source is not null);
 }
@@ -80,10 +83,13 @@ internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source
 /// <param name="Shards">The location of each shard.</param>
 internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IReadOnlyList<ShardLocation> Shards)
 {
-    /// <summary>Gets the mode of the balancer, with the number of times that cell 0 has changed it.</summary>
+    /// <summary>Gets the balancer mode and its revision number, which cell 0 increments whenever it changes the mode.</summary>
     public (uint Revision, BalancerMode Mode) Balancer { get; init; } = (0, BalancerMode.Running);
 
-    /// <summary>Gets a value indicating whether the map lists cell 0, unlike the first map of a new cell.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the map describes the whole cluster. A new cell starts with a partial map, which lacks
+    /// cell 0.
+    /// </summary>
     public bool IsComplete => FindCell(0) is not null;
 
     /// <summary>Gets the cells that have not been removed.</summary>
@@ -150,7 +156,8 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
         };
 
     /// <summary>
-    /// Returns a copy in which a cell that has lost state reasserts its ownership of the movable shards that it serves.
+    /// Returns a copy in which a cell reasserts ownership of its shards after losing state. The pinned shard and any shards that
+    /// are still being imported are left unchanged.
     /// </summary>
     public ClusterMap Reclaim(int cell, uint epoch) =>
         this with

@@ -90,13 +90,17 @@ internal sealed class Configuration
     /// <summary>Gets the epoch, which increases with every change of the members or votes.</summary>
     public uint Epoch { get; }
 
-    /// <summary>Gets the cell of these members and the cluster map. By default, they are cell 0 and serve all shards.</summary>
+    /// <summary>
+    /// Gets the number of the cell that these members form, and its cluster map. The default is cell 0 serving all shards.
+    /// </summary>
     public Placement Placement => StoredPlacement ?? (field ??= new Placement(0, ClusterMap.Create(0, 0, this)));
 
     /// <summary>Gets the placement to serialize, or null for the default, in which these members serve all shards.</summary>
     public Placement? StoredPlacement { get; private init; }
 
-    /// <summary>Returns the cluster ID that all cells share, or the given ID of this cell if the cluster map has none.</summary>
+    /// <summary>
+    /// Returns the cluster ID from the cluster map, or falls back to <paramref name="ownId"/> if the map has none.
+    /// </summary>
     public ulong GetClusterId(ulong ownId) => StoredPlacement?.Map.ClusterId is > 0 and var id ? id : ownId;
 
     /// <summary>Returns the role of this configuration's cell for a shard.</summary>

@@ -42,8 +42,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public bool IsNewerThan(uint epoch, uint revision) => (Configuration.Epoch, Revision).CompareTo((epoch, revision)) > 0;
 
     /// <summary>
-    /// Returns true if this record dates from before the forced recovery that has suspended a cell. An abandoned member can
-    /// return with such a record in a higher epoch, which must not end the suspension.
+    /// Returns true if the cell is suspended after a forced recovery and this record predates that recovery. A member that was
+    /// left out of the recovery can return with such a record, which must not end the suspension even if its epoch is higher.
     /// </summary>
     public bool PredatesSuspensionOf(Configuration installed) =>
         installed.Placement.Status == PlacementStatus.Merging

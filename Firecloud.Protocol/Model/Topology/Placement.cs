@@ -6,7 +6,9 @@ internal enum ShardRole : byte
     /// <summary>The cell serves the shard and has all of its records.</summary>
     Serving,
 
-    /// <summary>The cell serves the shard, but must pull a missing record from the previous cell.</summary>
+    /// <summary>
+    /// The shard is moving to this cell. The cell already serves it, and fetches missing records from the source cell.
+    /// </summary>
     Importing,
 
     /// <summary>
@@ -21,10 +23,15 @@ internal enum ShardRole : byte
 /// <summary>Specifies whether a cell can rely on its map. See "Losing state" in docs/internals/cells.md.</summary>
 internal enum PlacementStatus : byte
 {
-    /// <summary>The map shows which shards the cell serves.</summary>
+    /// <summary>
+    /// The cell's copy of the cluster map is reliable, so the cell serves the shards that the map assigns to it.
+    /// </summary>
     Active = 1,
 
-    /// <summary>The cell has started without state. If it turns out to have shards, it waits for an operator.</summary>
+    /// <summary>
+    /// The cell has started with empty stores. If the cluster map assigns shards to the cell, their data is lost, and the cell
+    /// waits for an operator.
+    /// </summary>
     Empty = 2,
 
     /// <summary>An operator has accepted a loss of state, and the cell is merging the maps of all other cells.</summary>
@@ -33,7 +40,10 @@ internal enum PlacementStatus : byte
     /// <summary>The cell has skipped to a new epoch, and waits until all other cells have stored that epoch.</summary>
     Announcing = 4,
 
-    /// <summary>Like <see cref="Empty"/>, but the stores still hold stale records, which a restore would not remove.</summary>
+    /// <summary>
+    /// The cell has started with stale stores and waits for an operator. Unlike in <see cref="Empty"/>, a restore is refused,
+    /// because it would not remove the stale records.
+    /// </summary>
     Outdated = 5,
 }
 
@@ -55,7 +65,9 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets a value indicating whether the cell has started with empty or stale stores.</summary>
     public bool IsEmptyOrOutdated => Status is PlacementStatus.Empty or PlacementStatus.Outdated;
 
-    /// <summary>Gets a value indicating whether the cell has shards but not their records.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the cluster map assigns shards to the cell although its stores are empty or stale.
+    /// </summary>
     public bool HasLostState => IsEmptyOrOutdated && Map.HasData(Cell);
 
     /// <summary>Gets the cells other than this one that have not been removed.</summary>
@@ -82,13 +94,15 @@ internal sealed record Placement(int Cell, ClusterMap Map)
                 $"Cell {Cell} waits for the maps of all other cells. Run 'firecloud cell list', and start any cell that is down.",
         };
 
-    /// <summary>Gets a value indicating whether the cell must copy the records of a sealed shard to another cell.</summary>
+    /// <summary>Gets a value indicating whether the cell must copy the records of an outgoing shard to another cell.</summary>
     public bool IsExporting => HasOtherCells && Map.Shards.Any(shard => shard.Source?.Cell == Cell);
 
     /// <summary>Gets a value indicating whether the cluster may ever have had another cell. If not, no shard has moved.</summary>
     public bool HasOtherCells => Cell != 0 || Map.Cells.Count > 1 || IsSuspended;
 
-    /// <summary>Creates the placement with which the empty members of a cell other than cell 0 start.</summary>
+    /// <summary>
+    /// Creates the initial placement for a cell that starts with empty stores. Cell 0 does not use this placement.
+    /// </summary>
     public static Placement CreateEmpty(int cell, Configuration configuration) =>
         new(cell, ClusterMap.Create(0, cell, configuration)) { Status = PlacementStatus.Empty };
 
@@ -127,7 +141,10 @@ internal sealed record Placement(int Cell, ClusterMap Map)
             _ => Map.Shards[shard].Epoch,
         };
 
-    /// <summary>Returns true if the cell has the same status, and the same role in the same move for every shard.</summary>
+    /// <summary>
+    /// Returns true if both placements give the cell the same status and the same role for every shard, and agree on the epoch in
+    /// which each of the cell's shards last moved.
+    /// </summary>
     public bool HasSameRoles(Placement other) =>
         (Status, AwaitsRestore) == (other.Status, other.AwaitsRestore)
         && Enumerable
@@ -140,7 +157,8 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Returns a placement whose map lists the members and votes of the given configuration for this cell.</summary>
     public Placement WithMembersOf(Configuration configuration)
     {
-        // A cell without its state leaves the map unchanged, because its members may still return with their disks.
+        // If the cell's stores are empty or stale, keep the members that the map lists, because they may still return with the
+        // data.
         if (IsEmptyOrOutdated)
             return this;
         // Also update the entry if its epoch has fallen far behind. After losing its state, the cell uses that epoch to choose a

@@ -5,7 +5,9 @@ namespace Firecloud.Protocol.Model;
 /// <summary>Specifies how a <see cref="CollectionQuery"/> orders members. The numbers are part of the wire format.</summary>
 internal enum CollectionOrder : byte
 {
-    /// <summary>The members are in the order in which they are stored. In a flat value, that is the order of names.</summary>
+    /// <summary>
+    /// The members are in the order in which they are stored. A collection that is stored as a single value is sorted by name.
+    /// </summary>
     Name = 1,
 
     /// <summary>The members are in ascending order of score, and then of name.</summary>
@@ -97,11 +99,13 @@ internal sealed record CollectionQuery
                 Last = count < 0 ? -1 : offset + Math.Min(count, int.MaxValue) - 1,
             };
 
-    /// <summary>Returns the selected members in the order of the query. The time is at most that of sorting them once.</summary>
+    /// <summary>Returns the selected members in the order of the query. The method sorts the members at most once.</summary>
     /// <param name="value">A set or a sorted set, or null for an empty collection.</param>
     public ArraySegment<CollectionMember> Select(byte[]? value) => SelectFrom(CollectionValue.Decode(value));
 
-    /// <summary>Returns the selected members of an array, which the method overwrites.</summary>
+    /// <summary>
+    /// Returns the members of an array that match the query. The array is used as scratch space and is overwritten.
+    /// </summary>
     public ArraySegment<CollectionMember> SelectFrom(CollectionMember[] members)
     {
         var matchCount = 0;
@@ -121,7 +125,9 @@ internal sealed record CollectionQuery
         return new ArraySegment<CollectionMember>(members, first, count);
     }
 
-    /// <summary>Returns the selected positions among the given number of matching members.</summary>
+    /// <summary>
+    /// Converts the query's first and last positions to a start index and a count, given the number of matching members.
+    /// </summary>
     public (long First, long Count) GetRange(long matchCount)
     {
         var first = Math.Max(0, First < 0 ? First + matchCount : First);
@@ -129,7 +135,9 @@ internal sealed record CollectionQuery
         return first > last ? (0, 0) : (first, last - first + 1);
     }
 
-    /// <summary>Returns the positions below a count in pseudorandom order, by a lazy Fisher-Yates shuffle.</summary>
+    /// <summary>
+    /// Enumerates the numbers from 0 to <paramref name="count"/> - 1 in pseudorandom order (a lazy Fisher-Yates shuffle).
+    /// </summary>
     public IEnumerable<long> Shuffle(long count)
     {
         Dictionary<long, long> moved = [];

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Model;
 
 /// <summary>An element of a collection. Members are ordered by score, and then by name.</summary>
 /// <param name="Name">The bytes of a member or of a list element, or the name of a field.</param>
-/// <param name="Score">The score, which is 1 outside a sorted set.</param>
+/// <param name="Score">The score, or 1 if the collection is not a sorted set.</param>
 internal readonly record struct CollectionMember(ArraySegment<byte> Name, double Score) : IComparable<CollectionMember>
 {
     /// <summary>Gets the value of a field of a hash.</summary>
@@ -52,7 +52,9 @@ internal static class CollectionValue
         return HashValue.IsWellFormed(value);
     }
 
-    /// <summary>Returns the first score of a field, or 1 for the empty field of a set.</summary>
+    /// <summary>
+    /// Decodes the first score in a member's field. Returns 1 if the field is empty, as it is in an unsorted set.
+    /// </summary>
     public static double ReadScore(ReadOnlySpan<byte> field) =>
         BinaryPrimitives.TryReadDoubleLittleEndian(field, out var score) ? score : 1;
 
@@ -64,9 +66,9 @@ internal static class CollectionValue
         return bytes;
     }
 
-    /// <summary>Returns the members in the order of their names. The names refer to the given array.</summary>
-    /// <param name="value">A flat collection, or null for an empty one.</param>
-    /// <param name="type">The type of the collection. The default also reads a set.</param>
+    /// <summary>Returns the members in the order of their names. The names are slices of the given array.</summary>
+    /// <param name="value">A collection that is stored as a single value, or null for an empty one.</param>
+    /// <param name="type">The type of the collection. The default works for both sets and sorted sets.</param>
     public static CollectionMember[] Decode(byte[]? value, ValueKind type = ValueKind.SortedSet)
     {
         var (members, index) = (new CollectionMember[HashValue.CountFields(value)], 0);
@@ -75,7 +77,9 @@ internal static class CollectionValue
         return members;
     }
 
-    /// <summary>Returns the current field of a value as a member that refers to the value.</summary>
+    /// <summary>
+    /// Returns the enumerator's current field as a collection member, without copying the bytes of <paramref name="value"/>.
+    /// </summary>
     public static CollectionMember GetMember(byte[] value, in HashFields fields, ValueKind type)
     {
         var name = new ArraySegment<byte>(

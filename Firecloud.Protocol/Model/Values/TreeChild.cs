@@ -1,12 +1,15 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>A reference to a subtree, whose top node is either inline or stored in a page.</summary>
+/// <summary>
+/// A reference to a subtree of a B+-tree. The subtree's top node is either inline (embedded in its parent) or stored in a
+/// separate record, called a page.
+/// </summary>
 internal readonly record struct TreeChild
 {
-    /// <summary>The typical encoded size of a reference to a page without its separator, in bytes.</summary>
+    /// <summary>The typical encoded size of a page reference in bytes, excluding the separator key.</summary>
     public const int OverheadBytes = 14;
 
-    // Keeps the sums of untrusted totals from overflowing.
+    // The upper bound for decoded subtree counts and sizes. They are untrusted, and adding them up must not overflow.
     private const ulong MaxTotal = 1UL << 42;
 
     /// <summary>Creates a reference to an inline node.</summary>
@@ -23,7 +26,7 @@ internal readonly record struct TreeChild
     /// <summary>Gets a lower bound for the keys in the subtree. It has no meaning in the first child of a node.</summary>
     public ArraySegment<byte> Separator { get; init; }
 
-    /// <summary>Gets the inline node, or null if the node is a page.</summary>
+    /// <summary>Gets the child node if it is embedded in its parent, or null if it is stored in a separate page.</summary>
     public TreeNode? Node { get; init; }
 
     public ulong PageId { get; init; }
@@ -40,7 +43,9 @@ internal readonly record struct TreeChild
     /// <summary>Gets the number of pages in the subtree, including its top node.</summary>
     public long PageCount { get; init; }
 
-    /// <summary>Reads a reference and its inline nodes, which refer to the given bytes.</summary>
+    /// <summary>
+    /// Decodes a subtree reference and its inline nodes. The nodes share the given buffer instead of copying it.
+    /// </summary>
     /// <exception cref="MalformedBytesException">The bytes are not a valid reference.</exception>
     public static TreeChild Read(ref ArraySegment<byte> remaining, int height, bool mayBeInline)
     {
@@ -79,10 +84,12 @@ internal readonly record struct TreeChild
             writer.WriteVarint((ulong)PageCount);
     }
 
-    /// <summary>Returns the topmost pages of the subtree.</summary>
+    /// <summary>Returns the page references in this subtree that can be reached without loading a page.</summary>
     public IEnumerable<TreeChild> GetPages() => Node is null ? [this] : Node.Children.SelectMany(child => child.GetPages());
 
-    /// <summary>Returns the node of this reference's page after verifying that it has the expected totals.</summary>
+    /// <summary>
+    /// Checks that a loaded B+-tree node has the counts and size that this reference records, and returns the node.
+    /// </summary>
     /// <exception cref="MalformedBytesException">The totals differ.</exception>
     public TreeNode Verify(TreeNode node) =>
         (node.Height, node.Count, node.Bytes, node.PageCount + 1) == (Height, Count, Bytes, PageCount)

@@ -1,12 +1,13 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// An immutable node of a counted B+-tree. A leaf stays encoded, so it takes no memory per entry. See
-/// docs/internals/collections.md.
+/// An immutable node of a B+-tree that tracks the entry count of each subtree. Leaves are kept in encoded form, which avoids an
+/// allocation per entry. See docs/internals/collections.md.
 /// </summary>
 internal sealed class TreeNode
 {
-    // A node is searched linearly, so these limits bound the cost of a forged node. A legitimate page stays below half of them.
+    // B+-tree nodes are searched linearly, so these limits bound the CPU time that a maliciously large node can cost. A
+    // legitimate node stays below half of each limit.
     private const int MaxEntries = 4096;
     private const int MaxChildren = 1024;
 
@@ -34,7 +35,7 @@ internal sealed class TreeNode
     /// <summary>Gets the encoded entries of a leaf.</summary>
     public ArraySegment<byte> Entries { get; }
 
-    /// <summary>Gets the children, of which a leaf has none.</summary>
+    /// <summary>Gets the node's children. The array is empty for a leaf.</summary>
     public TreeChild[] Children { get; } = [];
 
     /// <inheritdoc cref="TreeChild.Height"/>
@@ -49,13 +50,15 @@ internal sealed class TreeNode
     /// <summary>Gets the number of pages below the node.</summary>
     public long PageCount { get; }
 
-    /// <summary>Gets the approximate size of the node as a page, in bytes.</summary>
+    /// <summary>Gets the approximate size of the node when encoded as a B+-tree page, in bytes.</summary>
     public int Size { get; }
 
     /// <summary>Gets the total <see cref="Size"/> of the node and its inline descendants.</summary>
     public long InlineBytes { get; }
 
-    /// <summary>Decodes the page to which a child refers. The node refers to the given array.</summary>
+    /// <summary>
+    /// Decodes a B+-tree page and checks it against its parent's reference. The node shares the array instead of copying it.
+    /// </summary>
     /// <exception cref="MalformedBytesException">The page is invalid or does not match the child.</exception>
     public static TreeNode Decode(in TreeChild child, byte[] page) => child.Verify(Decode(page, child.Height));
 
@@ -103,13 +106,13 @@ internal sealed class TreeNode
     }
 }
 
-/// <summary>An entry of a leaf.</summary>
+/// <summary>A key-value pair in a B+-tree leaf.</summary>
 internal readonly record struct TreeEntry(ArraySegment<byte> Key, ArraySegment<byte> Value)
 {
     public static TreeEntry Read(ref ArraySegment<byte> remaining) =>
         new(TreeNode.ReadSegment(ref remaining), TreeNode.ReadSegment(ref remaining));
 
-    /// <summary>Returns the encoded entries that follow the given number of entries.</summary>
+    /// <summary>Skips the given number of encoded leaf entries and returns the remaining bytes.</summary>
     public static ArraySegment<byte> Skip(ArraySegment<byte> entries, long count)
     {
         var reader = new ByteReader(entries, 0, 0);

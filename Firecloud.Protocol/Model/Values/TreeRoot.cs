@@ -2,12 +2,15 @@ using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Model;
 
-/// <summary>The value of a key that holds a list or a large collection. See docs/internals/collections.md.</summary>
+/// <summary>
+/// The B+-tree root of a list or a large collection, stored as the value of the collection's key. See
+/// docs/internals/collections.md.
+/// </summary>
 /// <param name="Id">The random ID that is part of each page's key, or 0 until a new tree is committed.</param>
 /// <param name="Indexes">The B+-trees. A sorted set has a second one, which is ordered by score.</param>
 internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
 {
-    /// <summary>The maximum size of a root that has no inline node, in bytes.</summary>
+    /// <summary>The maximum encoded size of a B+-tree root whose nodes are all stored in separate pages, in bytes.</summary>
     public const int MaxPagedBytes = 96;
 
     /// <summary>
@@ -16,8 +19,8 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     /// </summary>
     public const int MaxInlineBytes = 16 << 10;
 
-    // A collection with at most this many elements stays a single value while it fits. A few large elements gain little from a
-    // tree, and writing a single value takes fewer round trips.
+    // A collection with at most this many elements stays a single value unless it exceeds the value size limit. A few large
+    // elements gain little from a tree, and writing a single value takes fewer round trips.
     private const int MaxFlatElements = 64;
     private const int MaxHeight = 48;
 
@@ -33,11 +36,15 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     /// <summary>Gets the approximate size of the inline nodes, in bytes.</summary>
     public long InlineBytes => Indexes.Sum(index => index.Node?.InlineBytes ?? 0);
 
-    /// <summary>Returns true if a flat hash, set or sorted set has grown enough to become a tree.</summary>
+    /// <summary>
+    /// Returns true if a hash, set or sorted set has grown too large for a single value and should become a B+-tree.
+    /// </summary>
     public static bool IsNeededFor(ReadOnlySpan<byte> flat, int maxValueBytes) =>
         flat.Length > maxValueBytes || (flat.Length > MaxInlineBytes && HashValue.CountFields(flat) > MaxFlatElements);
 
-    /// <summary>Returns the number of elements from the first eight bytes of a root, or 0 if they are missing.</summary>
+    /// <summary>
+    /// Reads the element count from the first eight bytes of an encoded root. Returns 0 if the value is too short.
+    /// </summary>
     public static long GetCount(ReadOnlySpan<byte> value) => BinaryPrimitives.TryReadInt64LittleEndian(value, out var n) ? n : 0;
 
     /// <summary>Returns the <see cref="PageCount"/> from the header of a root, or 0 for any other value.</summary>
@@ -46,7 +53,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             ? Math.Max(0, BinaryPrimitives.ReadInt64LittleEndian(value[sizeof(long)..]))
             : 0;
 
-    /// <summary>Decodes a root. Its inline nodes refer to the given array.</summary>
+    /// <summary>Decodes a B+-tree root. Its inline nodes share the given array instead of copying it.</summary>
     /// <exception cref="MalformedBytesException">The value is not a valid root of the given kind.</exception>
     public static TreeRoot Decode(ValueKind kind, byte[] value)
     {

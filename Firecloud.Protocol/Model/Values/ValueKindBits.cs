@@ -10,13 +10,13 @@ internal static class ValueKindBits
 
     private const int Shift = 5;
 
-    /// <summary>Returns the bits to combine with the other flags. They are 0 for a string.</summary>
+    /// <summary>Returns the value type shifted to its position in a flags byte. The result is 0 for a string.</summary>
     public static int ToFlags(ValueKind kind) => (int)kind << Shift;
 
     /// <summary>Extracts the type from a flags byte.</summary>
     public static ValueKind FromFlags(int flags) => (ValueKind)((flags & Mask) >> Shift);
 
-    /// <summary>Converts the number of a type to the type.</summary>
+    /// <summary>Converts a serialized type number to a value type.</summary>
     /// <exception cref="MalformedBytesException">The type is not known.</exception>
     public static ValueKind FromNumber(int number) =>
         number <= (int)ValueKinds.Highest

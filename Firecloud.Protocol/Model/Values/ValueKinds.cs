@@ -11,10 +11,12 @@ internal static class ValueKinds
     /// <summary>Returns true if a value of this kind is a <see cref="TreeRoot"/>.</summary>
     public static bool IsTree(ValueKind kind) => kind >= ValueKind.List;
 
-    /// <summary>Returns the type that users see, which is the same for a flat collection and for a tree.</summary>
+    /// <summary>
+    /// Returns the user-visible type, which does not depend on whether a collection is stored as one value or as a B+-tree.
+    /// </summary>
     public static ValueKind ToType(ValueKind kind) => kind > ValueKind.List ? kind - TreeOffset : kind;
 
-    /// <summary>Returns the kind of the tree that stores a collection of the given type.</summary>
+    /// <summary>Returns the value kind that a collection of the given type has when it is stored as a B+-tree.</summary>
     public static ValueKind ToTree(ValueKind type) => IsTree(type) ? type : type + TreeOffset;
 
     /// <summary>Returns the name that Redis uses for a type. The HTTP API, the command line and exports use it too.</summary>
