@@ -72,7 +72,9 @@ internal static class ModelCheckerProgram
         }
     }
 
-    /// <summary>Returns the exit code for several scopes. A violation takes precedence over an incomplete search.</summary>
+    /// <summary>
+    /// Combines the exit codes of several model-checking runs. A violation takes precedence over an incomplete search.
+    /// </summary>
     public static int CombineExitCodes(IEnumerable<int> codes) => codes.MaxBy(code => (code == 1, code));
 
     private static int CheckScope(string title, IStateSpace space, SearchLimits limits)

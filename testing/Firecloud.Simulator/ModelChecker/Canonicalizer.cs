@@ -178,7 +178,7 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
             PackedRecord.Version(stored),
             _after.Replica(replica, ReplicaField.PurgeWatermark)
         );
-        // The purge watermark no longer rejects a record after a streamed repair has stored an older one.
+        // The purge watermark applies only while the replica has no record. Ignore it if a streamed repair could store one first.
         var newer = version > storedVersion && (storedVersion != 0 || version > purgeWatermark || _scope.StreamsRepairs);
         if (newer && _scope.HasAntiEntropy && (flags & MessageFlags.Stored) != 0)
             return true;

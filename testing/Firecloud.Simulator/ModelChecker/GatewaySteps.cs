@@ -123,8 +123,8 @@ internal sealed class GatewaySteps(
         step.End();
     }
 
-    // Sends a request's first attempt, which carries the coordinator's ballot and a version that the write must exceed. One
-    // successor state is generated for each choice of that version: no version, or the latest one that a shard owner has chosen.
+    // Sends a request's first attempt, which carries the coordinator's ballot and a floor (a version that the write must exceed).
+    // Generates one successor state for each possible floor: none, or the latest chosen version known to any one coordinator.
     private void SendWithBallot(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)

@@ -3,8 +3,10 @@ namespace Firecloud.Simulator.ModelChecker;
 /// <summary>A bounded model whose states <see cref="StateSpaceSearch"/> can enumerate.</summary>
 internal interface IStateSpace
 {
-    /// <summary>Creates the explorer of one thread.</summary>
-    /// <param name="onSuccessor">A callback that runs once for each successor state, which the explorer then describes.</param>
+    /// <summary>Creates a state explorer for use by a single search thread.</summary>
+    /// <param name="onSuccessor">
+    /// A callback that runs once for each successor state, while that state is the explorer's current state.
+    /// </param>
     IExplorer CreateExplorer(Action<IExplorer> onSuccessor);
 
     /// <summary>Describes a path from the initial state as lines of text.</summary>
@@ -13,14 +15,17 @@ internal interface IStateSpace
 }
 
 /// <summary>
-/// Generates the successors of states, and describes the latest one. A new explorer describes the initial state.
+/// Generates successor states and exposes the most recently generated one as its current state. A new explorer starts at the
+/// initial state.
 /// </summary>
 internal interface IExplorer
 {
-    /// <summary>Gets the number that distinguishes the step to this state from the other steps of its predecessor.</summary>
+    /// <summary>
+    /// Gets the index of the transition that produced the current state, among all transitions from the parent state.
+    /// </summary>
     int StepIndex { get; }
 
-    /// <summary>Gets the description of the guarantee that the step has violated, or null if there is none.</summary>
+    /// <summary>Gets a description of the guarantee that the last transition violated, or null if it violated none.</summary>
     string? Violation { get; }
 
     /// <summary>Gets a value indicating whether any successor was skipped because it had too many messages in flight.</summary>
@@ -29,7 +34,7 @@ internal interface IExplorer
     /// <summary>Returns the 64-bit hash that identifies the state.</summary>
     ulong Hash();
 
-    /// <summary>Writes the state to a page.</summary>
+    /// <summary>Serializes the current state.</summary>
     void Write(StateWriter writer);
 
     /// <summary>Reads a state that <see cref="Write"/> has written, and generates all of its successors.</summary>

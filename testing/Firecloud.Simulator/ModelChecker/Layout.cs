@@ -38,8 +38,8 @@ internal static class ReplicaField
 
     /// <summary>
     /// The index of the state word that holds the recovery phase: 0 in normal operation, 1 while the replica requests its last
-    /// incarnation number, 2 while it reads pages, and 3 while it reads purge watermarks. The last two add 16 * incarnation. This
-    /// field and the following ones exist only if replicas can lose their state.
+    /// incarnation number, 2 while it reads records, and 3 while it reads purge watermarks. In phases 2 and 3, the bits above the
+    /// lowest four hold the incarnation number. This field and the following ones exist only if replicas can lose their state.
     /// </summary>
     public const int Phase = 7;
 
@@ -259,7 +259,10 @@ internal sealed class Layout
     /// <summary>Gets the offset, within a replica's block, of the replica's responses to each coordinator's Prepare.</summary>
     public int PrepareResponses { get; }
 
-    /// <summary>Gets the offset, within a replica's block, of its word for <see cref="StreamedRepairSteps"/>.</summary>
+    /// <summary>
+    /// Gets the offset, within a replica's part of the model state, of the word that <see cref="StreamedRepairSteps"/> uses to
+    /// track the current repair round.
+    /// </summary>
     public int RepairRound { get; }
 
     public int ReplicaSize { get; }

@@ -1,6 +1,6 @@
 namespace Firecloud.Simulator.ModelChecker;
 
-/// <summary>The states of the quorum protocol's <see cref="Model"/> in one scope and under one set of rules.</summary>
+/// <summary>The state space of the quorum protocol's <see cref="Model"/> for the given bounds and protocol rules.</summary>
 internal sealed class QuorumStateSpace(Scope scope, ModelRules rules) : IStateSpace
 {
     private readonly Layout _layout = new(scope);
@@ -83,7 +83,7 @@ internal sealed class QuorumStateSpace(Scope scope, ModelRules rules) : IStateSp
 
         public ulong Hash() => _step.After.Hash();
 
-        // The fixed words come first, because they contain the lengths of the other two parts.
+        // Write the fixed-size part of the state first, because it contains the lengths of the two variable-size parts.
         public void Write(StateWriter writer)
         {
             writer.Write(_step.After.Words.AsSpan(0, _fixedWords));

@@ -206,7 +206,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         step.End();
     }
 
-    // Stores the newest record of the pages. It counts as accepted only if it is decided.
+    // Stores the newest record among the recovery responses. The record is marked as unaccepted unless the responses show that a
+    // quorum has accepted it.
     private void CompleteRound(int replica, int sources, int incarnation)
     {
         var (newest, acceptedBy) = (0L, 0);
@@ -255,7 +256,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
             purgeWatermark = Math.Max(purgeWatermark, PackedRecord.PurgeWatermark(response));
             for (var m = 0; m < _scope.Members; m++)
             {
-                // The replica must vote with the incarnation that it has registered.
+                // Skip the replica's own entry, which must keep the incarnation number that it registered during recovery.
                 if (m != replica)
                     crashVector = Quorums.WithIncarnation(crashVector, m, Quorums.GetIncarnation(sourceState, m));
             }

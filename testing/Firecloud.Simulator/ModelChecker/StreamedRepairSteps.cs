@@ -1,19 +1,22 @@
-// Models a round of a streamed repair, in which a replica reads pages from a quorum and stores a decided value as accepted.
+// Models one round of a streamed repair. A replica reads pages of records from a quorum. If the pages show that a quorum has
+// accepted a value, the value is decided, and the replica stores it as if it had accepted the value itself.
 //
-// Three reductions keep the state small without hiding a violation. A round starts when its first page is read, because an
-// earlier start only makes a replica remember more purges. Only the pages that agree with the first one are stored, because
-// other pages cannot make its value decided. The round belongs to every replica, whether or not that replica has sent a page.
+// Three reductions keep the state small without hiding a violation. First, a round starts when its first page is read, because
+// starting earlier would only make a replica remember more tombstone purges. Second, only pages that agree with the first page
+// are stored, because other pages cannot prove that its value is decided. Third, all replicas share one round, so any replica may
+// store the result, whether or not it has sent a page.
 //
 // Undecided records and tombstones follow the rules of read repair, which ReplicaSteps models.
 namespace Firecloud.Simulator.ModelChecker;
 
 internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quorums)
 {
-    // The flags of each replica's word for the round. The low 8 bits hold the crash vector of the replica's page.
+    // Flags in the per-replica state word of the repair round. The word's low 8 bits hold the crash vector that the replica sent
+    // with its response.
     private const long SentPage = 1 << 8;
     private const long MayStore = 1 << 9;
 
-    // The global word for the round holds the record, the epoch and this flag.
+    // Set once a quorum has reported the same record. The flag shares a global state word with that record and its epoch.
     private const long Decided = 1L << 62;
     private const int EpochShift = 50;
 
@@ -46,7 +49,7 @@ internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quor
     }
 
     /// <summary>
-    /// Ends the round for each replica that has purged the key in this step, is recovering or is in another epoch.
+    /// Excludes a replica from the current repair round if it has just purged the key, is recovering, or is in another epoch.
     /// </summary>
     public void OnStep()
     {
@@ -79,7 +82,7 @@ internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quor
         step.End();
     }
 
-    // Neither the purge watermark nor a higher promise rejects a decided value.
+    // Stores a value that a quorum has accepted, regardless of the replica's purge watermark and promised ballot.
     private void Store(int replica, long record, long stored)
     {
         if (record == stored || PackedRecord.Version(record) < PackedRecord.Version(stored))

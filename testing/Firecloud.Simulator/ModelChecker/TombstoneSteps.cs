@@ -43,8 +43,8 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
     }
 
     /// <summary>
-    /// Generates the state transitions in which a replica purges a tombstone, or accepts one for a key that is in the same shard
-    /// as the modeled key.
+    /// Generates the state transitions in which a replica purges a tombstone, or accepts a tombstone for another key in the
+    /// modeled key's shard.
     /// </summary>
     public void ExpandReplica(int replica)
     {

@@ -1,4 +1,4 @@
-// The mutants of the rules with which range reads and watches cover the shards of several cells.
+// Mutants (deliberately broken variants) of the rules that ensure that range reads and watches cover every shard across cells.
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Options;
 

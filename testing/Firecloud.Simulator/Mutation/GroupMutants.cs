@@ -1,4 +1,4 @@
-// The mutants of command groups and fences. Each class disables one rule.
+// Mutants (deliberately broken variants) of the rules for Redis command groups and write fencing. Each class disables one rule.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -46,8 +46,8 @@ internal static class GroupMutants
         public override void Undo(KeyTransaction changes, KeyTransaction savepoint) { }
     }
 
-    // With this mutant, the owner reports an unknown outcome for every fence of a write whose deduplication entry may have been
-    // evicted, so the connection stays blocked.
+    // With this mutant, the shard owner fails to fence (cancel) a write if the write's deduplication entry may have been evicted.
+    // The owner reports an unknown outcome instead, so the connection that waits for the fence stays blocked.
     private sealed class SkipFenceAfterEviction : AtMostOnceRules
     {
         public override bool MayHaveBeenEvicted(Record latest, Request request) =>

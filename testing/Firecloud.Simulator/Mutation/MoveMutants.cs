@@ -1,4 +1,4 @@
-// The mutants of the moves between cells. Each class disables one rule of MoveRules.
+// Mutants (deliberately broken variants) of MoveRules, which govern shard moves between cells. Each class disables one rule.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Options;

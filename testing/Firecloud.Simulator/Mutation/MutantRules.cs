@@ -252,8 +252,8 @@ internal static class MutantRules
         public override bool IsStoreOf(uint storeJoinedInEpoch, Member member) => true;
     }
 
-    // Only responses from the first three members may cross epochs, because only those member slots exist in every epoch. A
-    // response from another slot would merely crash the recovery.
+    // This mutant lets recovery use responses from another epoch, but only from the first three member slots, which exist in
+    // every epoch. A response from any other slot would merely crash the recovery.
     internal sealed class RecoverAcrossEpochs : ReconfigurationRules
     {
         public override bool CanCrossEpochs(object message) =>

@@ -29,7 +29,10 @@ internal static class MutantSeeds
         return null;
     }
 
-    /// <summary>Replaces the outdated seeds. Each is saved immediately, so an interrupted update keeps its progress.</summary>
+    /// <summary>
+    /// Replaces the recorded seeds that no longer detect their mutants. Each new seed is saved immediately, so an interrupted
+    /// update keeps its progress.
+    /// </summary>
     /// <returns>True if every mutant was detected.</returns>
     public static bool Update()
     {

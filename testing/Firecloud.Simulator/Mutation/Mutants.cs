@@ -150,7 +150,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// <summary>Gets the changes to the source code. A mutant with patches runs only in <see cref="PatchedProtocol"/>.</summary>
     public IReadOnlyList<Patch> Patches { get; init; } = [];
 
-    /// <summary>Gets the fault that the patches introduce.</summary>
+    /// <summary>Gets a description of the bug that this mutant's source patches introduce.</summary>
     public string? Description { get; init; }
 
     /// <summary>Gets the name of the test that detects this mutant if the simulator cannot.</summary>

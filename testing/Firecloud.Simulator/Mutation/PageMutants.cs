@@ -1,4 +1,5 @@
-// The mutants of garbage collection, and of backups and restores of trees. Each class disables one rule.
+// Mutants (deliberately broken variants) of the rules for garbage-collecting, backing up and restoring collections that are
+// stored as B-trees. Each class disables one rule.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Engine;
@@ -55,7 +56,8 @@ internal static class PageMutants
         public override bool AllowsDeletion(byte[]? backups) => true;
     }
 
-    // A constant stands for the original tree ID, because all restores of a run use the same saved collection.
+    // This mutant reuses the B-tree ID from the backup. A constant can represent that ID, because every restore in a simulation
+    // run uses the same saved collection.
     private sealed class RestoreKeepsTreeId : TransactionRules
     {
         public override UInt128 GetRestoredTreeId(UInt128 random) => 1;

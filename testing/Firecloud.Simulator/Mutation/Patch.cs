@@ -10,7 +10,10 @@ namespace Firecloud.Simulator.Mutation;
 /// <param name="Replacement">The code that the mutant executes instead of the enclosed code.</param>
 internal sealed partial record Patch(string Anchor, string Replacement)
 {
-    /// <summary>Returns the insertions that make the code execute the replacement while a condition is true.</summary>
+    /// <summary>
+    /// Returns the source text insertions that apply this patch. The patched code executes the replacement only while the given
+    /// condition is true.
+    /// </summary>
     /// <param name="sources">The text of each source file, by its path.</param>
     /// <param name="condition">A C# expression.</param>
     /// <exception cref="InvalidOperationException">The anchor does not occur exactly once.</exception>

@@ -315,7 +315,7 @@ all = [];
             TreeSwarms.Races,
             new Patch("[|_pages.Enqueue(page);|]", "")
         ),
-        // This mutant repeats the page IDs too, because random page IDs would make a repeated tree ID harmless.
+        // This mutant reuses the B-tree page IDs as well as the tree ID, because a duplicate tree ID alone is harmless.
         Create(
             "CopyKeepsTreeId",
             "All copies of a collection get the same tree ID and page IDs.",

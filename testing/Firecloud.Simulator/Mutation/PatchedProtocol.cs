@@ -36,10 +36,10 @@ internal static class PatchedProtocol
 
     private static readonly Lazy<PatchedContext> Context = new(Build);
 
-    /// <summary>Gets a value indicating whether the calling code uses the patched copy.</summary>
+    /// <summary>Gets a value indicating whether the calling code runs against the patched protocol assembly.</summary>
     public static bool IsCurrent => Select is not null;
 
-    /// <summary>Calls a static method against the patched copy. The first call builds the copy.</summary>
+    /// <summary>Calls a static method against the patched copy of the protocol assembly, which is built on first use.</summary>
     /// <remarks>The arguments and the result must not have Firecloud types, because the copy has its own types.</remarks>
     public static object? Invoke(Delegate method, params object[] arguments) =>
         Context

@@ -1,4 +1,4 @@
-// The mutants of a cell that has lost state. Each class disables one rule of SuspensionRules.
+// Mutants (deliberately broken variants) of SuspensionRules, which suspend a cell after state loss. Each class disables one rule.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Options;

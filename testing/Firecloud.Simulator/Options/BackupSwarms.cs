@@ -1,6 +1,6 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) that add the snapshots of backups to other swarms.</summary>
+/// <summary>Defines the swarms (simulation profiles) that add backup snapshots to other swarms.</summary>
 internal static class BackupSwarms
 {
     /// <summary>Gets the swarm in which backups run under all kinds of faults in one cell.</summary>
@@ -12,11 +12,11 @@ internal static class BackupSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which backups run while shards, locks and commit slots move.</summary>
+    /// <summary>Gets the swarm in which backups and transactions run while shards move between cells.</summary>
     public static Swarm Moves { get; } =
         Create("move-backups", (options, r) => MoveSwarms.Transactions.Focus(options, r) with { Operations = 12 });
 
-    /// <summary>Gets the swarm in which single writes to healthy cells follow each other quickly during backups.</summary>
+    /// <summary>Gets the swarm in which fault-free cells receive single-key writes in quick succession during backups.</summary>
     public static Swarm Writes { get; } =
         Create("backup-writes", (options, r) =>
             WithoutOutage(OutageSwarms.Outage.Focus(options, r)) with
@@ -30,7 +30,9 @@ internal static class BackupSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which backups find the prepared commits of groups across cells.</summary>
+    /// <summary>
+    /// Gets the swarm in which backups encounter cross-cell command groups whose commit is prepared but unfinished.
+    /// </summary>
     public static Swarm Groups { get; } =
         Create("backup-groups", (options, r) =>
             WithoutOutage(OutageSwarms.Stalls.Focus(options, r)) with
@@ -57,6 +59,6 @@ internal static class BackupSwarms
         {
             SnapshotRate = 4.0 / options.Operations,
             FaultFreeLatencyLimitMs = 0,
-            AnnounceIntervalMs = 50, // Pauses time out on ticks, and an idle node ticks only for its next announcement.
+            AnnounceIntervalMs = 50, // Makes idle nodes tick often, so that a replica's pause for a snapshot can time out.
         };
 }

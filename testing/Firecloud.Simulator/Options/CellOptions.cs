@@ -1,6 +1,8 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>The part of <see cref="SimOptions"/> that describes the cells of a run, their moves and their faults.</summary>
+/// <summary>
+/// The part of <see cref="SimOptions"/> that configures a run's cells (replica groups), shard moves and related faults.
+/// </summary>
 internal sealed record CellOptions
 {
     /// <summary>Gets the votes of the initial members of each cell.</summary>
@@ -13,7 +15,7 @@ internal sealed record CellOptions
     public int MaxFirstEpoch { get; init; } = 1;
 
     /// <summary>
-    /// Gets a value indicating whether the cluster starts with one cell, and the operator adds all cells but the first.
+    /// Gets a value indicating whether the cluster starts with only the first cell, and the simulated operator adds the others.
     /// </summary>
     public bool AddsCells { get; init; }
 
@@ -26,40 +28,56 @@ internal sealed record CellOptions
     /// <summary>Gets a value indicating whether the run simulates the outage of a whole cell instead of shard moves.</summary>
     public bool HasOutage { get; init; }
 
-    /// <summary>Gets the number of moves of a shard after which the operator requests no further random moves.</summary>
+    /// <summary>Gets the number of shard moves after which the simulated operator stops requesting random moves.</summary>
     public int Moves { get; init; } = 1;
 
-    /// <summary>Gets the mean time between two commands of the operator, in milliseconds.</summary>
+    /// <summary>Gets the mean time between the simulated operator's commands, in milliseconds.</summary>
     public int MeanCommandIntervalMs { get; init; } = 40;
 
-    /// <summary>Gets the maximum number of times that a cell loses a quorum of its stores.</summary>
+    /// <summary>
+    /// Gets the maximum number of injected faults in which a quorum of a cell's members lose their stored data.
+    /// </summary>
     public int Losses { get; init; }
 
     public int PollIntervalMs { get; init; } = 50;
 
     public int MinMoveDurationMs { get; init; }
 
-    /// <summary>Gets the probability that a node learns of no configuration for a while after a move is requested.</summary>
+    /// <summary>
+    /// Gets the probability that a node temporarily misses all configuration updates after a shard move is requested.
+    /// </summary>
     public double LateEpochRate { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a member of cell 0 learns of no configuration until a shard has left and returned.
+    /// Gets a value indicating whether one member of cell 0 misses all configuration updates until a shard has moved to another
+    /// cell and back.
     /// </summary>
     public bool MissesDeparture { get; init; }
 
     /// <summary>Gets the probability that a batch of replies to a write is delayed until the request has been retried.</summary>
     public double LateReplyRate { get; init; }
 
-    /// <summary>Gets the probability that a pull is delayed while its sender is isolated without detecting it.</summary>
+    /// <summary>
+    /// Gets the probability that a request to pull a moving shard's record from the source cell is delayed. The sender is
+    /// meanwhile partitioned from the cluster without noticing it.
+    /// </summary>
     public double LatePullRate { get; init; }
 
-    /// <summary>Gets the probability that a request for a cell's keys, or a page, is delayed by about one move.</summary>
+    /// <summary>
+    /// Gets the probability that a step of a cross-cell range read is delayed by roughly the duration of a shard move.
+    /// </summary>
     public double LateRangeRate { get; init; }
 
-    /// <summary>Gets the probability that an Ingest is delayed, possibly until the move has finished.</summary>
+    /// <summary>
+    /// Gets the probability that an Ingest message, which copies a moving shard's records to the target cell, is delayed. The
+    /// delay can outlast the move.
+    /// </summary>
     public double LateIngestRate { get; init; }
 
-    /// <summary>Gets the probability that an Accept in the first source is delayed, so that a seal interrupts it.</summary>
+    /// <summary>
+    /// Gets the probability that an Accept request in cell 0 is delayed, so that a shard move can start while the write is
+    /// incomplete.
+    /// </summary>
     public double LateAcceptRate { get; init; }
 
     public int NodeCount => Votes.Sum(votes => votes.Length + Spares);

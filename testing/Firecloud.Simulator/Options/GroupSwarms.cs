@@ -1,9 +1,14 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) with command groups. A run uses them only if it names them.</summary>
+/// <summary>
+/// Defines the swarms (simulation profiles) that test command groups, which are Redis commands that are committed together. These
+/// swarms run only when selected by name.
+/// </summary>
 internal static class GroupSwarms
 {
-    /// <summary>Gets the swarm that adds a few batches to a short run of another swarm, so that every fault occurs.</summary>
+    /// <summary>
+    /// Gets the swarm that adds a few Redis pipelines to a short run of another swarm, to test them under every kind of fault.
+    /// </summary>
     public static Swarm AllFaults { get; } =
         Create("groups", (options, r) =>
             WithGroups(TransactionSwarms.AllFaults.Focus(options, r), r) with
@@ -12,11 +17,15 @@ internal static class GroupSwarms
             }
         );
 
-    /// <summary>Gets the swarm that adds batches to a long run of another swarm, which may have a watcher.</summary>
+    /// <summary>
+    /// Gets the swarm that adds Redis pipelines to a long run of another swarm, which may include a client that watches keys.
+    /// </summary>
     public static Swarm LongHistories { get; } =
         new("groups-long", (options, r) => WithGroups(TransactionSwarms.LongHistories.Focus(options, r), r));
 
-    /// <summary>Gets the fault-free swarm, in which no lock may time out and messages must arrive in commit order.</summary>
+    /// <summary>
+    /// Gets the swarm that injects no faults. No lock may time out, and published messages must arrive in commit order.
+    /// </summary>
     public static Swarm Healthy { get; } =
         new("groups-healthy", (options, r) =>
             WithGroups(TransactionSwarms.Healthy.Focus(options, r), r) with
@@ -26,7 +35,9 @@ internal static class GroupSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which scripts follow chains of keys while their hosts stall.</summary>
+    /// <summary>
+    /// Gets the swarm in which Redis scripts access undeclared keys while the nodes that run the scripts stall.
+    /// </summary>
     public static Swarm Scripts { get; } =
         CreateRaces("group-scripts", (options, r) =>
             options with
@@ -53,7 +64,9 @@ internal static class GroupSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which writes time out while their attempts are delayed, so that they need fences.</summary>
+    /// <summary>
+    /// Gets the swarm in which delayed writes time out and must be fenced, so that they cannot take effect later.
+    /// </summary>
     public static Swarm Fences { get; } =
         Create("group-fences", (options, r) =>
             WithGroups(Swarms.StaleOwners.Focus(options, r), r) with
@@ -73,7 +86,9 @@ internal static class GroupSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which shards move between cells while groups and fences use them.</summary>
+    /// <summary>
+    /// Gets the swarm in which shards move between cells while Redis command groups run and timed-out writes are fenced.
+    /// </summary>
     public static Swarm Moves { get; } =
         Create("move-groups", (options, r) => WithGroups(MoveSwarms.Transactions.Focus(options, r), r));
 
@@ -82,7 +97,7 @@ internal static class GroupSwarms
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };
 
-    // Inject faults only into the runners of command groups, so that most groups get far enough to reach a rare race.
+    // Inject faults only into the code that runs command groups, so that most groups get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus)
     {
         var options = new SimOptions

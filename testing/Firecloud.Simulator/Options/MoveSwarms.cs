@@ -1,8 +1,10 @@
-// The swarms with several cells. Their runs are small and their timers are short, so that a million runs take minutes. Many cells
-// have a single member, because most mechanisms need a quorum on only one side of the move.
+// The swarms (simulation profiles) with several cells. Their runs are small and their timers are short, so that a million runs
+// take minutes. Many cells have a single member, because most mechanisms need several replicas on only one side of a shard move.
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) in which shards move. A run uses them only if it names them.</summary>
+/// <summary>
+/// Defines the swarms (simulation profiles) in which shards move between cells. They run only when selected by name.
+/// </summary>
 internal static class MoveSwarms
 {
     private const Faults AnyFault = Faults.All | Faults.CorruptStore | Faults.CrashCell | Faults.PartitionCells;
@@ -12,10 +14,10 @@ internal static class MoveSwarms
     private static readonly int[] Three = [1, 1, 1];
     private static readonly int[] Four = [2, 1, 1, 1];
 
-    /// <summary>Gets the swarm in which random faults occur during moves.</summary>
+    /// <summary>Gets the swarm in which random faults occur during shard moves.</summary>
     public static Swarm RandomFaults { get; } = Create("move-faults", (options, _, _) => options);
 
-    /// <summary>Gets the swarm in which a few operations and frequent faults coincide with a single move.</summary>
+    /// <summary>Gets the swarm in which a few operations and frequent faults coincide with a single shard move.</summary>
     public static Swarm Short { get; } =
         Create("move-short", (options, cells, r) =>
             options with
@@ -38,7 +40,9 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which a quorum of the source keeps serving a shard that the target already imports.</summary>
+    /// <summary>
+    /// Gets the swarm in which a quorum of the source cell keeps serving a shard that the target cell is already importing.
+    /// </summary>
     public static Swarm LateEpochs { get; } =
         Create("move-late-epochs", (options, cells, r) =>
             WithFewFaults(options, r) with
@@ -68,7 +72,9 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which a member misses the departure of a shard and learns only of its return.</summary>
+    /// <summary>
+    /// Gets the swarm in which a shard moves to another cell and back, and one member learns only of the second move.
+    /// </summary>
     public static Swarm Returns { get; } =
         Create("move-returns", (options, cells, r) =>
             WithFewFaults(options, r) with
@@ -86,7 +92,10 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which the pull of a deposed owner arrives after the move has finished.</summary>
+    /// <summary>
+    /// Gets the swarm in which a deposed shard owner's request to pull a record reaches the source cell after the shard move has
+    /// finished.
+    /// </summary>
     public static Swarm LatePulls { get; } =
         Create("move-late-pulls", (options, cells, r) =>
             WithFewFaults(options, r) with
@@ -98,7 +107,10 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which the source has incomplete writes, and Ingest messages arrive very late.</summary>
+    /// <summary>
+    /// Gets the swarm in which a shard moves while writes are incomplete, and the Ingest messages that copy its records arrive
+    /// very late.
+    /// </summary>
     public static Swarm Ingests { get; } =
         Create("move-ingests", (options, cells, r) =>
             options with
@@ -149,9 +161,7 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>
-    /// Gets the swarm in which a default cluster receives its second cell, which is sometimes removed again.
-    /// </summary>
+    /// <summary>Gets the swarm in which a second cell is added to a single-cell cluster, and sometimes removed again.</summary>
     public static Swarm Growth { get; } =
         Create("move-growth", (options, cells, r) =>
             options with
@@ -160,7 +170,10 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which cells lose all stores, or all but an outdated one, while shards move.</summary>
+    /// <summary>
+    /// Gets the swarm in which cells lose data during shard moves. Either no replica's store survives, or only an outdated one
+    /// does.
+    /// </summary>
     public static Swarm Losses { get; } =
         Create("move-losses", (options, cells, r) =>
             options with
@@ -192,7 +205,9 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which range reads span several cells, which respond in different steps of a move.</summary>
+    /// <summary>
+    /// Gets the swarm in which range reads span several cells, and the cells respond at different stages of a shard move.
+    /// </summary>
     public static Swarm Ranges { get; } =
         Create("move-ranges", (options, cells, r) =>
             WithRareWrites(options, cells with { LateRangeRate = r.Pick(0, 0.3, 0.6) }, r) with
@@ -202,7 +217,7 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which a client watches keys while they move.</summary>
+    /// <summary>Gets the swarm in which a client watches keys while their shards move between cells.</summary>
     public static Swarm Watches { get; } =
         Create("move-watches", (options, cells, r) =>
             WithRareWrites(options, cells, r) with
@@ -213,11 +228,11 @@ internal static class MoveSwarms
                 ExpirationRate = 0,
                 LeaseRate = 0,
                 TickIntervalMs = 40,
-                AntiEntropyIntervalMs = 2000, // A replica without anti-entropy receives no ticks, which its change log needs.
+                AntiEntropyIntervalMs = 2000, // The change log needs timer ticks, which require anti-entropy to be enabled.
             }
         );
 
-    /// <summary>Gets the swarm in which locks and commit slots move.</summary>
+    /// <summary>Gets the swarm in which shards move between cells while they hold transaction locks and commit slots.</summary>
     public static Swarm Transactions { get; } =
         Create("move-transactions", (options, _, r) =>
             options with
@@ -235,7 +250,7 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm that uses one of the move swarms for each run. It prefers those with short runs.</summary>
+    /// <summary>Gets the swarm that picks one of the shard move swarms for each run, favoring those with short runs.</summary>
     public static Swarm Mixed { get; } = new("moves", (options, r) =>
         {
             var swarm = r.Next(96) switch
@@ -335,7 +350,8 @@ internal static class MoveSwarms
             Gateway = options.Gateway with { AttemptTimeoutMs = r.Pick(60, 150), BackoffMs = 20 },
         };
 
-    // Each key is rarely used, because a later write hides a missed change, and any request copies its key to the target.
+    // Access each key only rarely, because frequent access masks bugs. A later write hides a missed change, and any request
+    // copies its key to the target cell of a shard move.
     private static SimOptions WithRareWrites(SimOptions options, CellOptions cells, SimRandom r) =>
         options with
         {
@@ -355,7 +371,7 @@ internal static class MoveSwarms
             },
         };
 
-    // Many faults would keep most runs from reaching the situation that the swarm aims at.
+    // Keep faults rare, because otherwise most runs would never reach the scenario under test.
     private static SimOptions WithFewFaults(SimOptions options, SimRandom r) =>
         options with
         {

@@ -3,10 +3,16 @@ namespace Firecloud.Simulator.Options;
 /// <summary>Defines the swarms (simulation profiles) in which a whole cell fails.</summary>
 internal static class OutageSwarms
 {
-    /// <summary>Gets the swarm in which only one whole cell fails, so that the other cells must complete everything.</summary>
+    /// <summary>
+    /// Gets the swarm in which the only fault is the outage of a whole cell, so operations that do not depend on that cell must
+    /// succeed.
+    /// </summary>
     public static Swarm Outage { get; } = new("cell-outage", (_, r) => CreateOptions(r)) { VariesVotes = false };
 
-    /// <summary>Gets the swarm in which the hosts of groups also stall, so that owners resolve their prepared commits.</summary>
+    /// <summary>
+    /// Gets the swarm that combines a cell outage with nodes that stall while committing command groups, so that shard owners
+    /// must resolve the unfinished commits.
+    /// </summary>
     public static Swarm Stalls { get; } =
         new("cell-outage-stalls", (_, r) =>
             CreateOptions(r) with

@@ -1,15 +1,22 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) in which requests wait for a window that holds only a few of them.</summary>
+/// <summary>
+/// Defines the swarms (simulation profiles) in which the flow-control window admits only a few requests at a time.
+/// </summary>
 internal static class OverloadSwarms
 {
-    /// <summary>Gets the swarm that adds a small window to a randomly chosen swarm, so that every kind of fault occurs.</summary>
+    /// <summary>
+    /// Gets the swarm that adds a small flow-control window to a randomly chosen swarm, to test it under every kind of fault.
+    /// </summary>
     public static Swarm AllFaults { get; } =
         new("overload", (options, r) =>
             WithSmallWindow(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r)
         );
 
-    /// <summary>Gets the swarm in which clients compete for one node's window while their gateways are evicted.</summary>
+    /// <summary>
+    /// Gets the swarm in which clients compete for one node's flow-control window while the node evicts their gateways from its
+    /// tracking table.
+    /// </summary>
     public static Swarm Eviction { get; } =
         new("overload-eviction", (options, r) =>
             WithSmallWindow(Swarms.StaleOwners.Focus(options, r), r) with

@@ -3,14 +3,17 @@ namespace Firecloud.Simulator.Options;
 /// <summary>Defines the swarms (simulation profiles) that stress range reads.</summary>
 internal static class RangeSwarms
 {
-    /// <summary>Gets the swarm that adds range reads to a randomly chosen swarm, so that every kind of fault occurs.</summary>
+    /// <summary>
+    /// Gets the swarm that adds range reads to a randomly chosen swarm, to test them under every kind of fault.
+    /// </summary>
     public static Swarm AllFaults { get; } =
         new("ranges", (options, r) =>
             WithRangeReads(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r)
         );
 
     /// <summary>
-    /// Gets the swarm in which replicas miss writes and recover lost state, so that their short pages end at different keys.
+    /// Gets the swarm in which replicas miss writes and recover lost state, so that their result pages for the same range read
+    /// end at different keys.
     /// </summary>
     public static Swarm DivergentPages { get; } =
         new("range-divergence", (options, r) =>
@@ -32,7 +35,7 @@ internal static class RangeSwarms
     public static Swarm Expiring { get; } =
         new("range-expiration", (options, r) => WithRangeReads(Swarms.Expiring.Focus(options, r), r));
 
-    // The frame size limits a replica's page, in which each record takes about 35 bytes.
+    // The frame size limits how many records a replica returns per result page. Each record takes about 35 bytes.
     private static SimOptions WithRangeReads(SimOptions options, SimRandom r) =>
         options with
         {

@@ -38,7 +38,9 @@ internal enum Faults
     /// </summary>
     CorruptStore = 2048,
 
-    /// <summary>A restore raises the epoch. No write may get a lower epoch than an earlier range read has reported.</summary>
+    /// <summary>
+    /// A restore from a backup raises the epoch. Once a range read has reported an epoch, no later write may use a lower one.
+    /// </summary>
     Restore = 4096,
 
     /// <summary>An operator changes the cluster's members or their votes.</summary>
@@ -72,10 +74,12 @@ internal sealed record SimOptions
     /// <summary>Gets the number of votes of each initial node.</summary>
     public int[] Votes { get; init; } = [2, 1, 1, 1];
 
-    /// <summary>Gets the cells and their moves, or null for a single replica group. It replaces <see cref="Votes"/>.</summary>
+    /// <summary>
+    /// Gets the options for a multi-cell run, or null for a single replica group. If set, they override <see cref="Votes"/>.
+    /// </summary>
     public CellOptions? Cells { get; init; }
 
-    /// <summary>Gets the collections of the run, or null if it has none.</summary>
+    /// <summary>Gets the options for collections that are stored as B-trees, or null if the run uses no collections.</summary>
     public TreeOptions? Trees { get; init; }
 
     public int Shards { get; init; } = 1;
@@ -137,10 +141,14 @@ internal sealed record SimOptions
     /// </summary>
     public bool HasWatcher { get; init; }
 
-    /// <summary>Gets a value indicating whether the watcher often resumes its watch on another node without a fault.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the watching client often switches to another node, even if no fault has occurred.
+    /// </summary>
     public bool WatcherSwitchesNodes { get; init; }
 
-    /// <summary>Gets the time for which the watcher sends no watch request after it has switched nodes without a fault.</summary>
+    /// <summary>
+    /// Gets how long the watching client waits before it resumes its watch after a voluntary node switch, in milliseconds.
+    /// </summary>
     public int WatcherAbsenceMs { get; init; }
 
     /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
@@ -150,34 +158,39 @@ internal sealed record SimOptions
     public double TransactionRate { get; init; }
 
     /// <summary>
-    /// Gets the probability that a transaction is abandoned before a request. The frequency of stalls is proportional to this
-    /// value.
+    /// Gets the probability, per request, that a client abandons its transaction instead of sending the request. The rate of
+    /// injected client stalls is proportional to this value.
     /// </summary>
     public double TransactionStopRate { get; init; }
 
-    /// <summary>
-    /// Gets the probability that a connection receives a batch together with a client call, or 0 for no groups.
-    /// </summary>
+    /// <summary>Gets the probability that a Redis pipeline starts together with a client call, or 0 for no pipelines.</summary>
     public double PipelineRate { get; init; }
 
     public bool HasGroups => PipelineRate > 0 || Cells is { HasOutage: true };
 
-    /// <summary>Gets the fraction of a connection's commands that are scripts with undeclared keys.</summary>
+    /// <summary>Gets the fraction of Redis commands that are scripts that access undeclared keys.</summary>
     public double ScriptRate { get; init; }
 
-    /// <summary>Gets the fraction of a connection's batches that follow a WATCH.</summary>
+    /// <summary>Gets the fraction of Redis pipelines that are preceded by a WATCH command.</summary>
     public double WatchRate { get; init; }
 
-    /// <summary>Gets the request timeout of connections until the cluster has healed, in milliseconds.</summary>
+    /// <summary>
+    /// Gets the request timeout for Redis command groups, in milliseconds. It applies only until the simulation heals all faults.
+    /// </summary>
     public int GroupTimeoutMs { get; init; }
 
-    /// <summary>Gets the probability that a client call is followed by the deletion of a commit slot.</summary>
+    /// <summary>
+    /// Gets the probability that a commit slot (a key that records a transaction's outcome) is deleted after a client call.
+    /// </summary>
     public double SlotCleanupRate { get; init; }
 
-    /// <summary>Gets the probability that the snapshot of a backup starts together with a client call.</summary>
+    /// <summary>Gets the probability that a backup snapshot starts together with a client call.</summary>
     public double SnapshotRate { get; init; }
 
-    /// <summary>Gets the probability that the slot cleaner starts at about the same time as a commit.</summary>
+    /// <summary>
+    /// Gets the probability that a transaction's commit races with the cleanup of its commit slot (the key that records its
+    /// outcome).
+    /// </summary>
     public double CommitCleanupRate { get; init; }
 
     /// <summary>Gets the lock timeout of a transaction's first attempt, in milliseconds.</summary>
@@ -212,7 +225,7 @@ internal sealed record SimOptions
     /// </summary>
     public int LargeValueThreshold { get; init; } = 4096;
 
-    /// <summary>Gets the limits of all streams.</summary>
+    /// <summary>Gets the size and timing limits for streaming records between replicas.</summary>
     public StreamLimits Stream { get; init; } = new(RetryMs: 100, TurnMs: 5);
 
     /// <inheritdoc cref="AntiEntropyLimits.MinRecordsForPass"/>
@@ -266,7 +279,7 @@ internal sealed record SimOptions
     /// </summary>
     public bool EvictsGateways => MaxGateways < 100;
 
-    /// <summary>Gets a value indicating whether requests can be held back because a window is full.</summary>
+    /// <summary>Gets a value indicating whether requests can be held back because the flow-control window is full.</summary>
     public bool HasSmallWindow => Gateway.WindowBytes < long.MaxValue;
 
     public int FrameSize { get; init; } = 48 << 10;
@@ -318,9 +331,9 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy of these options that limits the in-flight batches for 40% of all seeds, and delays Accepts for half of
-    /// those. Three in seven seeds throttle writers at the slightest backlog. The choices consume no random numbers, so the other
-    /// options of a seed stay unchanged.
+    /// Returns a copy of these options that limits the in-flight batches for 40% of seeds, and also delays Accept requests for
+    /// half of those seeds. For three in seven seeds, writers are throttled as soon as expiration or tombstone purging falls
+    /// behind. The choices consume no random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
     {
@@ -390,8 +403,9 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy whose streams have pages of one to four records. For half of the seeds, even one differing record starts a
-    /// streamed repair. The choice does not consume random numbers, so the other options of a seed stay unchanged.
+    /// Returns a copy of these options in which replicas stream only one to four records per page. For half of the seeds, a
+    /// single record that differs between replicas triggers a streamed repair. The choice does not consume random numbers, so the
+    /// other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithTinyPages(ulong seed) =>
         this with

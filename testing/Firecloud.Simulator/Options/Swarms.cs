@@ -1,7 +1,7 @@
 // Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
 // combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds rotate through all swarms.
-// Among the other seeds, one in four adds range reads to a random swarm, one in four adds a small window, and the rest use the
-// broad swarm.
+// Among the other seeds, one in four adds range reads to a random swarm, one in four adds a small flow-control window, and the
+// rest use the Broad swarm.
 //
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.
@@ -103,8 +103,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which repair passes run almost continuously, with delayed pages, while keys are deleted and purged and
-    /// disks are lost.
+    /// Gets the swarm in which streamed repairs run almost continuously and their responses are delayed, while keys are deleted,
+    /// tombstones are purged and disks are lost.
     /// </summary>
     public static Swarm Streaming { get; } =
         new("streams", (options, random) =>

@@ -1,10 +1,10 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) with transactions. A run uses them only if it names them.</summary>
+/// <summary>Defines the swarms (simulation profiles) that test transactions. They run only when selected by name.</summary>
 internal static class TransactionSwarms
 {
     /// <summary>
-    /// Gets the swarm that adds a few transactions to a short run of another swarm, so that every fault occurs.
+    /// Gets the swarm that adds a few transactions to a short run of another swarm, to test them under every kind of fault.
     /// </summary>
     public static Swarm AllFaults { get; } = new("transactions", (options, r) =>
         {
@@ -27,7 +27,9 @@ internal static class TransactionSwarms
             };
         }) { VariesVotes = false };
 
-    /// <summary>Gets the swarm that adds transactions to a long run of another swarm, which may have a watcher.</summary>
+    /// <summary>
+    /// Gets the swarm that adds transactions to a long run of another swarm, which may include a client that watches keys.
+    /// </summary>
     public static Swarm LongHistories { get; } = new("transactions-long", (options, r) =>
         {
             var focused = WithTransactions(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r);
@@ -40,7 +42,8 @@ internal static class TransactionSwarms
         });
 
     /// <summary>
-    /// Gets the swarm in which clients often stall or stop, so that owners resolve locks and slots are deleted.
+    /// Gets the swarm in which clients often stall or stop mid-transaction, so that shard owners must resolve the abandoned
+    /// locks. Commit slots are deleted concurrently.
     /// </summary>
     public static Swarm StalledClients { get; } =
         new("transaction-stalls", (options, r) =>
@@ -78,7 +81,10 @@ internal static class TransactionSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which one client reuses its commit slots while the slot cleaner deletes them.</summary>
+    /// <summary>
+    /// Gets the swarm in which one client reuses its commit slots (the keys that record transaction outcomes) while background
+    /// cleanup deletes them.
+    /// </summary>
     public static Swarm SlotReuse { get; } =
         CreateRaces("transaction-slots", (options, r) =>
             options with
@@ -116,13 +122,15 @@ internal static class TransactionSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which values expire while they are locked, and replicas report the locks.</summary>
+    /// <summary>
+    /// Gets the swarm in which values expire while transactions have them locked, and replicas report the overdue locks.
+    /// </summary>
     public static Swarm Expiring { get; } =
         CreateRaces("transaction-expiration", (options, _) =>
             options with
             {
                 Operations = 5,
-                MeanCallIntervalMs = 1500, // A replica reports a lock only about a second after it has become overdue.
+                MeanCallIntervalMs = 1500, // Long enough for a replica to report an overdue lock, which takes about a second.
                 TickIntervalMs = 50,
                 AntiEntropyIntervalMs = 400,
                 ExpirationRate = 0.6,
@@ -133,7 +141,7 @@ internal static class TransactionSwarms
     public static IReadOnlyList<Swarm> All { get; } =
     [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring];
 
-    // Inject faults only into the runners of transactions, so that most transactions get far enough to reach a rare race.
+    // Inject faults only into the clients that run transactions, so that most transactions get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(
                 new SimOptions
                 {
@@ -157,8 +165,8 @@ internal static class TransactionSwarms
             Shards = r.Pick(1, 2, 4),
             TransactionRate = r.Pick(0.5, 0.8),
             RangeReadRate = r.Pick(0, 0, 0, 0.3),
-            AnnounceIntervalMs = 50, // An idle node has no tick before its next announcement, and so no lock would time out.
-            // The gateway must admit all requests of one phase.
+            AnnounceIntervalMs = 50, // Makes idle nodes tick often, because lock timeouts are checked only on ticks.
+            // The gateway must admit all requests that a transaction sends in parallel.
             Gateway = options.Gateway with
             {
                 MaxPending = options.Gateway.MaxPending + 2,

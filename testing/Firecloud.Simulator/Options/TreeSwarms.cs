@@ -2,18 +2,22 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Options;
 
-/// <summary>The part of <see cref="SimOptions"/> that describes the collections of a run.</summary>
+/// <summary>The part of <see cref="SimOptions"/> that configures collections that are stored as B-trees.</summary>
 /// <param name="Type">The type of the collections.</param>
-/// <param name="Limits">The size limits, which determine the size of a page.</param>
-/// <param name="CachesPages">True if the nodes cache pages.</param>
-/// <param name="CollectorRate">The probability that a client call or a write of pages starts a garbage collection.</param>
+/// <param name="Limits">The size limits, which determine the size of a B-tree page.</param>
+/// <param name="CachesPages">True if the nodes cache B-tree pages.</param>
+/// <param name="CollectorRate">
+/// The probability that a client call or a B-tree page write triggers garbage collection of unused pages.
+/// </param>
 /// <param name="BackupRate">The probability that a backup or a restore starts together with a client call.</param>
 internal sealed record TreeOptions(ValueKind Type, SizeLimits Limits, bool CachesPages, double CollectorRate, double BackupRate);
 
-/// <summary>Defines the swarms (simulation profiles) with trees. A run uses them only if it names them.</summary>
+/// <summary>Defines the swarms (simulation profiles) that test B-tree collections. They run only when selected by name.</summary>
 internal static class TreeSwarms
 {
-    /// <summary>Gets the swarm that adds collections with tiny pages to another swarm, so that every fault occurs.</summary>
+    /// <summary>
+    /// Gets the swarm that adds collections with tiny B-tree pages to another swarm, to test them under every kind of fault.
+    /// </summary>
     public static Swarm AllFaults { get; } = Create("trees", backupRate: 0.1, (options, r) =>
         {
             var focused = GroupSwarms.AllFaults.Focus(options, r);
@@ -29,10 +33,15 @@ internal static class TreeSwarms
     /// <summary>Gets the swarm in which readers, writers and garbage collectors stall and overtake each other.</summary>
     public static Swarm Races { get; } = Create("tree-races", backupRate: 0, CreateRaces);
 
-    /// <summary>Gets the swarm in which backups and restores race with garbage collection and lose their registrations.</summary>
+    /// <summary>
+    /// Gets the swarm in which backups and restores race with B-tree garbage collection, and can lose their entries in the list
+    /// of running backups.
+    /// </summary>
     public static Swarm Backups { get; } = Create("tree-backups", backupRate: 0.15, CreateRaces);
 
-    /// <summary>Gets the swarm in which trees move between cells while they are written, collected and saved.</summary>
+    /// <summary>
+    /// Gets the swarm in which B-trees move between cells while they are being written, garbage-collected and backed up.
+    /// </summary>
     public static Swarm Moves { get; } = Create("move-trees", backupRate: 0.1, (options, r) =>
         {
             var focused = GroupSwarms.Moves.Focus(options, r);
@@ -50,7 +59,7 @@ internal static class TreeSwarms
     private static Swarm Create(string name, double backupRate, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, (options, r) => WithTrees(focus(options, r), r, backupRate)) { VariesVotes = false };
 
-    // Inject faults only into the runners of tree operations, so that most operations get far enough to reach a rare race.
+    // Inject faults only into the code that runs B-tree operations, so that most operations get far enough to reach a rare race.
     private static SimOptions CreateRaces(SimOptions options, SimRandom r) =>
         new()
         {
@@ -78,7 +87,7 @@ internal static class TreeSwarms
             GroupTimeoutMs = r.Pick(300, 2000, 2000),
             RangeReadRate = 0,
             FaultFreeLatencyLimitMs = 0,
-            // A phase can have hundreds of requests, which would time out if they ran one at a time.
+            // A B-tree operation can send hundreds of requests together, which would time out if they ran one at a time.
             Proposer = options.Proposer with
             {
                 MaxValueBytes = limits.MaxValueBytes,

@@ -50,7 +50,7 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm in which members restart, and so start new change logs, while the watcher is absent.
+    /// Gets the swarm in which members restart, and so start new change logs, while the watching client is disconnected.
     /// </summary>
     public static Swarm ResumingAfterRestarts { get; } =
         new("late-resumes", (options, r) =>

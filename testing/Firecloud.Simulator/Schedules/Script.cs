@@ -116,7 +116,8 @@ internal sealed class Script
     }
 
     /// <summary>
-    /// Fences a write whose first attempt has not been delivered. The write must then never take effect, so it counts as refused.
+    /// Fences (cancels) a write whose first attempt has not been delivered. The write must then never take effect, so the history
+    /// records it as refused.
     /// </summary>
     public void Fence(ClientOperation write, int node, Ballot firstAttemptBallot)
     {

@@ -112,8 +112,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The first attempt of a put waits for the window behind other requests of its gateway. The gateway is then evicted, so the
-    // retry joins a new queue and overtakes the first attempt.
+    // The first attempt of a put is queued behind other requests from its gateway, because the flow-control window is full. The
+    // coordinator then evicts the gateway, so the retry joins a new queue and overtakes the first attempt.
     private static void WaitingRequestOvertaken(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -151,7 +151,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The forwarded first attempt of a put reaches the shard owner after the put's fence.
+    // The forwarded first attempt of a put reaches the shard owner after the fence request that cancels the put.
     private static void WriteOvertakenByFence(Script s)
     {
         s.Call(3, GetAndPut(101));

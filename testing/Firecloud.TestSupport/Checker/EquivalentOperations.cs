@@ -30,8 +30,8 @@ internal static class EquivalentOperations
     }
 
     /// <summary>
-    /// Returns a key that identifies an operation's effect on the stored value. Whether a put or delete also returns the old
-    /// value does not affect the key.
+    /// Returns a tuple that identifies an operation's effect on the stored value. The tuple is the same whether or not a put or
+    /// delete also returns the old value.
     /// </summary>
     public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) GetEffect(
         Operation o

@@ -66,7 +66,10 @@ public enum OperationKind
     /// </summary>
     Expire,
 
-    /// <summary>Applies <c>Function</c>, which <c>Value</c> describes. Only the serializability checker supports it.</summary>
+    /// <summary>
+    /// Applies the operation's <c>Function</c> delegate to the current value. <c>Value</c> holds a description of the function.
+    /// Only the serializability checker supports this kind.
+    /// </summary>
     Function,
 }
 
@@ -192,7 +195,9 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     /// <summary>Gets the version that a compare-and-set by version expects, or null if the key must be absent.</summary>
     public HistoryVersion? ExpectedVersion { get; init; }
 
-    /// <summary>Gets the function that maps the key's value to its next value and to the value of the response.</summary>
+    /// <summary>
+    /// Gets the function that takes the key's current value and returns the new value and the expected response.
+    /// </summary>
     public Func<string?, (string? Value, string? Response)>? Function { get; init; }
 
     public long Delta { get; init; }

@@ -1,14 +1,14 @@
 // The input of the strict serializability checker.
 namespace Firecloud.TestSupport.Checker;
 
-/// <summary>Operations that take effect in order at one instant, or not at all.</summary>
+/// <summary>A transaction in a recorded history. Its operations take effect atomically and in order, or not at all.</summary>
 /// <param name="Operations">
 /// The operations, with the responses that the transaction saw. A transaction with an unknown outcome can take effect only in a
 /// state that yields these responses.
 /// </param>
 /// <param name="Outcome">The outcome of the transaction as a whole.</param>
 /// <param name="Call">The time of the call, on the same clock as <see cref="Operation.Call"/>.</param>
-/// <param name="Return">The time of the return. It is ignored unless the transaction is done.</param>
+/// <param name="Return">The time at which the transaction returned. It is ignored unless the outcome is Done.</param>
 public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Outcome Outcome, long Call, long Return)
 {
     /// <summary>
@@ -18,8 +18,8 @@ public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Out
     public int? Connection { get; init; }
 
     /// <summary>
-    /// Gets the position in the order in which <see cref="Connection"/> sent its transactions. Positions may have gaps, but must
-    /// be unique within a connection.
+    /// Gets the transaction's sequence number on its <see cref="Connection"/>. The numbers may have gaps, but must be unique
+    /// within a connection.
     /// </summary>
     public long Sequence { get; init; }
 
@@ -34,7 +34,9 @@ public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Out
         return new HistoryTransaction([operation], outcome, operation.Call, operation.Return);
     }
 
-    /// <summary>Returns a copy that is subject to the program order of a connection.</summary>
+    /// <summary>
+    /// Returns a copy that is marked as sent on the given connection, so that the checker enforces that connection's send order.
+    /// </summary>
     public HistoryTransaction SentOn(int connection, long sequence) => this with { Connection = connection, Sequence = sequence };
 
     public override string ToString() =>

@@ -8,9 +8,9 @@
 // Four rules prune the search without changing the verdict. They restrict it to the valid order that has the fewest indeterminate
 // operations, places them as late as possible, and takes equivalent ones in call order.
 //
-// 1. Read rule: a certain operation that never has an effect, fits now and leaves the state unchanged is placed immediately,
-// without alternatives. This excludes operations that only have no effect in the current state, such as a delete of an absent
-// key.
+// 1. Read rule: if a completed read-only operation is valid in the current state and leaves it unchanged, the operation is placed
+// immediately, and no alternatives are tried. The rule does not cover writes that happen to have no effect, such as a delete of
+// an absent key.
 //
 // 2. No-effect rule: an indeterminate operation that does not change the value is not placed.
 //

@@ -1,17 +1,17 @@
-// The constraints that the order of a connection's commands adds to the search for a serial order.
+// Program order constraints for the serializability checker: a connection's transactions must take effect in the order sent.
 using System.Numerics;
 
 namespace Firecloud.TestSupport.Checker;
 
 /// <summary>The transactions that the same connection sent before a given transaction.</summary>
-/// <param name="LastDone">The index of the last done transaction among them, or -1 if there is none.</param>
-/// <param name="Unknown">The indexes of those with an unknown outcome, as a bit mask.</param>
+/// <param name="LastDone">The index of the last completed predecessor, or -1 if there is none.</param>
+/// <param name="Unknown">A bit mask of the predecessors whose outcome is unknown.</param>
 internal readonly record struct Predecessors(int LastDone, BigInteger Unknown)
 {
     public static readonly Predecessors None = new(-1, BigInteger.Zero);
 }
 
-/// <summary>Lists the predecessors of each transaction of a history.</summary>
+/// <summary>Lists, for each transaction in a history, the transactions that were sent earlier on the same connection.</summary>
 internal sealed class ProgramOrder
 {
     public ProgramOrder(HistoryTransaction[] done, HistoryTransaction[] unknown)
@@ -44,7 +44,7 @@ internal sealed class ProgramOrder
         }
     }
 
-    /// <summary>Gets the predecessors of the done transactions, by index.</summary>
+    /// <summary>Gets the predecessors of each completed transaction, indexed by transaction.</summary>
     public Predecessors[] OfDone { get; }
 
     /// <summary>Gets the predecessors of the transactions with an unknown outcome, by index.</summary>

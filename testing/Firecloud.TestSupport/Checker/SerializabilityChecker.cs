@@ -23,8 +23,8 @@ public sealed class SerializabilityChecker
     private readonly HistoryTransaction[] _unknown;
     private readonly ProgramOrder _programOrder;
 
-    // For each visited position, the sets of unknown transactions that were used up to reach it. A transaction is used up when
-    // it has taken effect, or when a later transaction of its connection has.
+    // For each visited search position, the sets of unknown-outcome transactions that were consumed to reach it. A transaction is
+    // consumed once it, or a later transaction on the same connection, has taken effect.
     private readonly Dictionary<Position, List<BigInteger>> _visited = [];
     private readonly long _maxSteps;
     private long _steps;
@@ -62,7 +62,8 @@ public sealed class SerializabilityChecker
     private static bool IsReadOnly(HistoryTransaction transaction) =>
         transaction.Operations.All(o => o.Kind == OperationKind.Get || (o.IsCertain && RegisterModel.IsReadOnly(o)));
 
-    // Returns true if the remaining done transactions can be ordered. All before the index 'first' have been ordered.
+    // Returns true if the serial order can be extended with all remaining completed transactions. Those with an index below
+    // 'first' are already in the order.
     private bool Search(Position position, BigInteger usedUnknown, int first)
     {
         while (first < _done.Length && Contains(position.Ordered, first))
@@ -86,8 +87,8 @@ public sealed class SerializabilityChecker
                 continue;
             var next = new Position(position.Ordered | (BigInteger.One << i), keys);
             var nextUsed = usedUnknown | predecessors.Unknown;
-            // Order a valid read immediately and try no alternatives. This loses no solution, unless the read rules out an
-            // earlier transaction of its connection whose outcome is unknown.
+            // Append a valid read-only transaction to the order without trying alternatives. This shortcut is safe unless it
+            // would prevent an earlier unknown-outcome transaction on the same connection from taking effect.
             if (keys == position.Keys && IsReadOnly(_done[i]) && nextUsed == usedUnknown)
                 return Search(next, usedUnknown, first);
             candidates.Add((_done[i].Return, next, nextUsed));
@@ -117,7 +118,8 @@ public sealed class SerializabilityChecker
     private bool IsOvertaken(HistoryTransaction transaction, RegisterState[] keys) =>
         transaction.Operations.Any(o => o.ReportedVersion is { } version && !keys[_keyIndexes[o.Key]].CanBeAt(version));
 
-    // Skips a position if an earlier visit could still apply every unknown-outcome transaction that this visit can.
+    // Records a visit to a search position. Returns false if the visit is redundant, because an earlier visit had at least the
+    // same unknown-outcome transactions still available.
     private bool TryVisit(Position position, BigInteger usedUnknown)
     {
         if (!_visited.TryGetValue(position, out var visits))
@@ -129,7 +131,8 @@ public sealed class SerializabilityChecker
         return true;
     }
 
-    // Returns the states after a transaction, the same array if nothing changes, or null if a response is impossible.
+    // Returns the key states after a transaction, or null if the transaction's recorded responses are impossible in the given
+    // states. Returns the input array if nothing changes.
     private RegisterState[]? Apply(HistoryTransaction transaction, RegisterState[] before)
     {
         _steps++;
@@ -149,7 +152,7 @@ public sealed class SerializabilityChecker
 
     private static bool Contains(BigInteger set, int index) => !(set >> index).IsEven;
 
-    // The done transactions that have been ordered, and the resulting state of each key.
+    // A search position: the set of completed transactions ordered so far, and the resulting state of each key.
     private readonly record struct Position(BigInteger Ordered, RegisterState[] Keys)
     {
         public bool Equals(Position other) => Ordered == other.Ordered && Keys.AsSpan().SequenceEqual(other.Keys);

@@ -10,7 +10,7 @@
 // 3. No change may be missed, so the watcher must know the final state of every key. If the watcher was notified of lost
 // events, only the events after the last such notification count.
 //
-// A later write of a key hides a missed change, so writers should stop writing each key soon.
+// A later write to a key hides a missed change, so tests should write each key only for a short time.
 namespace Firecloud.TestSupport.Checker;
 
 /// <summary>One event that a watcher received.</summary>

@@ -7,7 +7,7 @@ namespace Firecloud.TestSupport.Clients;
 /// </summary>
 internal static class AtomicCommands
 {
-    // The arguments hold the commands, each preceded by its number of words.
+    // The script's arguments list the commands to run. Each command is preceded by its length, which includes the command name.
     private const string Script = """
         local replies, at = {}, 1
         while at <= #ARGV do
@@ -18,7 +18,7 @@ internal static class AtomicCommands
         return replies
         """;
 
-    /// <summary>Returns the commands between MULTI and EXEC.</summary>
+    /// <summary>Wraps the commands in MULTI and EXEC.</summary>
     public static string[][] InMulti(IEnumerable<string[]> commands) =>
         [
             ["MULTI"],

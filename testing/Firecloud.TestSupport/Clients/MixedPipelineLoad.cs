@@ -12,7 +12,8 @@ using Xunit;
 namespace Firecloud.TestSupport.Clients;
 
 /// <summary>
-/// The number of requests with each outcome, and the longest search that the checker needed for a group of keys.
+/// The result of a load run: the request count per outcome, and the highest number of search steps that the serializability
+/// checker needed for any group of keys.
 /// </summary>
 internal sealed record MixedLoadResult(int Done, int Refused, int Unknown, long MaxSteps);
 
@@ -86,7 +87,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
             await Task.Delay(10);
     }
 
-    // Removes the requests with an unknown outcome that only put values which no client has read. If a serial order exists with
+    // Removes write-only requests whose outcome is unknown and whose values no client has read. If a serial order exists with
     // such a request, one also exists without it.
     private static List<HistoryTransaction> WithoutUnobservedWrites(List<HistoryTransaction> history)
     {
@@ -162,7 +163,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         }
     }
 
-    // These reads reveal the writes with an unknown outcome that took effect after their team had moved to other keys.
+    // Reads all keys at the end, to reveal unknown-outcome writes that took effect after the clients had moved on to other keys.
     private async Task ReadAllGroupsAsync()
     {
         await using var connection = new Connection(this);
@@ -185,7 +186,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         private int _id;
         private long _sequence;
 
-        /// <summary>Sends the requests in one write, and returns true if all of them are done.</summary>
+        /// <summary>Sends the requests in one socket write, and returns true if all of them succeed.</summary>
         public async Task<bool> TrySendAsync(int port, string group, MixedRequest[] requests)
         {
             using var timeout = new CancellationTokenSource(Timeout);

@@ -51,7 +51,9 @@ internal sealed class ProcessCells : IAsyncDisposable
                 : $"join.address = \"{addresses[node]}\"\n  join.seeds = [{string.Join(", ", Seeds.Select(s => $"\"{s}\""))}]";
     }
 
-    /// <summary>Gets the processes. Their <see cref="ProcessCluster.Client"/> is not connected.</summary>
+    /// <summary>
+    /// Gets the node processes. The returned cluster's own <see cref="ProcessCluster.Client"/> is not connected.
+    /// </summary>
     public ProcessCluster Nodes { get; }
 
     /// <summary>Gets the addresses (host:port) of the initial members of cell 0.</summary>
@@ -63,7 +65,10 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Gets a token that cancels all waits.</summary>
     public CancellationToken Stop { get; init; }
 
-    /// <summary>Starts all nodes, and waits until the members of each initial cell vote. Only cell 0 is in the cluster.</summary>
+    /// <summary>
+    /// Starts all nodes and waits until the members of every initial cell can vote. The cells other than cell 0 are not added to
+    /// the cluster yet.
+    /// </summary>
     public Task StartAsync()
     {
         for (var node = 0; node < Nodes.Count; node++)
@@ -71,7 +76,9 @@ internal sealed class ProcessCells : IAsyncDisposable
         return ConnectAsync();
     }
 
-    /// <summary>Waits until the members of each initial cell vote. The caller must have started them.</summary>
+    /// <summary>
+    /// Connects the client and waits until the members of every initial cell can vote. The nodes must already be running.
+    /// </summary>
     public async Task ConnectAsync()
     {
         _client = FirecloudClient.Create(Seeds, _clientOptions);
@@ -89,7 +96,9 @@ internal sealed class ProcessCells : IAsyncDisposable
         await UntilHealthyAsync();
     }
 
-    /// <summary>Adds <c>firecloud.cluster-id</c> to the files of all nodes, and waits until a cell can be added.</summary>
+    /// <summary>
+    /// Adds <c>firecloud.cluster-id</c> to every node's configuration file, and waits until the cluster is ready to add cells.
+    /// </summary>
     public async Task DeclareClusterIdAsync()
     {
         var status = await UntilAsync(0, "has joined the cluster", s => s.Cluster is not null);
@@ -109,7 +118,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Returns the index of the node with the given address (host:port).</summary>
     public int IndexOf(string address) => Array.IndexOf(Nodes.Addresses, address);
 
-    /// <summary>Returns the node indexes of the members of a cell, in the order of their slots.</summary>
+    /// <summary>Returns the node indexes of a cell's members, in member list order.</summary>
     public int[] GetMembers(Cell cell) => [.. cell.Members.Select(member => IndexOf(member.ToString()))];
 
     /// <summary>
@@ -131,20 +140,23 @@ internal sealed class ProcessCells : IAsyncDisposable
         );
     }
 
-    /// <summary>Starts moving shards out of an initial cell whose master is running. The move is unfinished on return.</summary>
+    /// <summary>
+    /// Starts moving shards out of one of the initial cells, without waiting for the move to finish. That cell's master node must
+    /// be running.
+    /// </summary>
     public Task StartMoveAsync(ShardMove move) =>
         ExecuteAsync(move.Source * CellSize, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
     /// <summary>
-    /// Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.
+    /// Waits until the source cell of a shard move reports the given copy progress, or has finished handing over the shards.
     /// </summary>
-    /// <param name="master">The index of the node.</param>
+    /// <param name="master">The node index of the source cell's master.</param>
     /// <param name="remainingShards">
     /// The number of shards that the cell keeps, which is used to ignore a status from before the move.
     /// </param>
-    /// <param name="fraction">The fraction.</param>
+    /// <param name="fraction">The copy progress to wait for, from 0 to 1.</param>
     /// <param name="pollInterval">The time between two requests, or null for 40 ms.</param>
-    /// <returns>The copied fraction, or null if the shards have been released.</returns>
+    /// <returns>The copy progress, or null if the cell has finished handing over the shards.</returns>
     public async Task<double?> UntilCopiedAsync(int master, int remainingShards, double fraction, TimeSpan? pollInterval = null)
     {
         var status = await UntilAsync(
@@ -159,8 +171,8 @@ internal sealed class ProcessCells : IAsyncDisposable
             status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
     }
 
-    /// <summary>Waits until the running members agree on a map that meets a condition, and returns that map.</summary>
-    /// <param name="description">A description of the condition, which follows the words "a map in which".</param>
+    /// <summary>Waits until the running members agree on a cluster map that meets a condition, and returns that map.</summary>
+    /// <param name="description">The text that describes the condition in the timeout message, after "a map in which".</param>
     /// <param name="condition">The condition.</param>
     public async Task<ClusterMap> UntilMapAsync(string description, Func<ClusterMap, bool> condition)
     {
@@ -180,7 +192,9 @@ internal sealed class ProcessCells : IAsyncDisposable
         return map!;
     }
 
-    /// <summary>Waits until the running members know of no unfinished move, and returns their map.</summary>
+    /// <summary>
+    /// Waits until the running members report that all shard moves have finished, and returns their cluster map.
+    /// </summary>
     public Task<ClusterMap> UntilMovesFinishedAsync() =>
         UntilMapAsync("all moves are finished", map => map.Shards.All(shard => shard.Source is null));
 
@@ -192,7 +206,7 @@ internal sealed class ProcessCells : IAsyncDisposable
             map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell)
         );
 
-    /// <summary>Waits until every member votes and reaches the members of all cells.</summary>
+    /// <summary>Waits until every member can vote and can reach the members of all cells.</summary>
     public async Task UntilHealthyAsync()
     {
         foreach (var node in (await UntilMapAsync("cell 0 exists", _ => true)).LiveCells.SelectMany(GetMembers))
@@ -203,7 +217,7 @@ internal sealed class ProcessCells : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until node 0 reports a balancer and at least <paramref name="count"/> spares.</summary>
+    /// <summary>Waits until node 0 reports an active shard balancer and at least <paramref name="count"/> spare nodes.</summary>
     public async Task<ControlPlaneStatus> UntilSparesAsync(int count)
     {
         var status = await UntilAsync(0, $"knows of a balancer and of {count} spares", s =>
@@ -229,7 +243,7 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     /// <summary>Waits until the status of a node meets a condition, and returns that status.</summary>
     /// <param name="node">The index of the node.</param>
-    /// <param name="description">A description of the condition, which follows the words "in which it".</param>
+    /// <param name="description">The text that describes the condition in the timeout message, after "in which it".</param>
     /// <param name="condition">The condition.</param>
     /// <param name="pollInterval">The time between two requests, or null for 200 ms.</param>
     /// <exception cref="SetupException">The node has exited.</exception>

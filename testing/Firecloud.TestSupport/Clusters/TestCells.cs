@@ -11,13 +11,13 @@ namespace Firecloud.TestSupport.Clusters;
 /// </summary>
 internal static class TestCells
 {
-    /// <summary>The settings with which a move ends as soon as its records are copied.</summary>
+    /// <summary>The settings that let a shard move finish as soon as its records are copied.</summary>
     public const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 300 ms";
 
     private const int CellSize = 4;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
-    /// <summary>Starts the nodes of a cell, adds the cell to the map and waits until all cells can reach it.</summary>
+    /// <summary>Starts a cell's nodes, adds the cell to the cluster map and waits until all cells can reach it.</summary>
     public static async Task AddCellAsync(this InProcessCluster cluster, int cell)
     {
         foreach (var node in GetNodes(cell))
@@ -47,14 +47,14 @@ internal static class TestCells
         );
     }
 
-    /// <summary>Returns the newest map that any running node has installed.</summary>
+    /// <summary>Returns the newest cluster map that any running node has installed.</summary>
     public static ClusterMap GetMap(this InProcessCluster cluster) =>
         cluster
             .RunningNodes.Select(node => cluster.Node(node).Configuration.Placement.Map)
             .OrderBy(map => map.ClusterId == 0)
             .Aggregate((left, right) => left.Merge(right));
 
-    /// <summary>Starts moving shards out of their cell. The move is unfinished on return.</summary>
+    /// <summary>Starts moving shards to another cell, without waiting for the move to finish.</summary>
     public static Task StartMoveAsync(this InProcessCluster cluster, ShardMove move) =>
         cluster.ExecuteAsync(move.Source, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
@@ -101,12 +101,14 @@ internal static class TestCells
     /// </summary>
     public static async Task DeclareClusterIdAsync(this InProcessCluster cluster)
     {
-        // This command's write also makes the members send their next heartbeats early.
+        // As a side effect, executing this command makes the members send their next heartbeats early.
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
         cluster.DeclareClusterId(cluster.Node(cluster.RunningNodes.First()).Configuration.Placement.Map.ClusterId);
     }
 
-    /// <summary>Waits until the heartbeats have told every member of cell 0 that all members declare the cluster ID.</summary>
+    /// <summary>
+    /// Waits until every member of cell 0 has learned from heartbeats that all members have the cluster ID configured.
+    /// </summary>
     public static async Task UntilClusterIdConfirmedAsync(this InProcessCluster cluster)
     {
         Member[] members = [.. Enumerable.Range(1, CellSize).Select(port => new Member("127.0.0.1", port))];

@@ -21,11 +21,11 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
 
     private readonly Dictionary<int, SpareNode> _spares = [];
 
-    /// <summary>Gets a running spare by its index in the cluster's ports.</summary>
+    /// <summary>Gets the running spare node with the given node index.</summary>
     public SpareNode this[int node] => _spares[node];
 
-    /// <summary>Starts a spare whose seed is node 1.</summary>
-    /// <param name="node">The index of the spare in the cluster's ports.</param>
+    /// <summary>Starts a spare node that uses node 1 as its seed node.</summary>
+    /// <param name="node">The spare's node index, which selects its port.</param>
     /// <param name="overrides">HOCON settings that override the defaults.</param>
     public void Start(int node, string overrides = "")
     {
@@ -57,7 +57,7 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
         return FirecloudNode.SystemConfig(config);
     }
 
-    /// <summary>Stops a spare, which keeps its files.</summary>
+    /// <summary>Stops a spare node without deleting its files.</summary>
     public async Task StopAsync(int node)
     {
         _spares.Remove(node, out var spare);

@@ -42,7 +42,7 @@ internal static class Make
         store.Replace(shard, key, store.GetMetadata(shard, key), stored);
     }
 
-    /// <summary>Returns the first tombstones of all shards.</summary>
+    /// <summary>Returns up to the given number of tombstones from the store, in shard order.</summary>
     public static List<(int Shard, Key Key, RecordVersion Version)> GetTombstones(this IRecordStore store, int maxCount) =>
         [
             .. Enumerable
@@ -75,6 +75,6 @@ internal static class Make
     public static Record BlindWriteRecord(RecordVersion version, string? value, ulong number = 900) =>
         Record.ForBlindWrite(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
 
-    /// <summary>Creates the map of a cluster with one cell.</summary>
+    /// <summary>Creates the cluster map for a single-cell cluster.</summary>
     public static ClusterMap Map(int shards) => new(0, [], [.. Enumerable.Repeat(ShardLocation.Initial, shards)]);
 }

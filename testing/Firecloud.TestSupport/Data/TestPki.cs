@@ -28,7 +28,9 @@ internal sealed class TestPki : IDisposable
     private readonly DateTimeOffset _createdAt = DateTimeOffset.UtcNow;
     private readonly string? _downloadUrl;
 
-    /// <param name="downloadUrl">The URL that all certificates name for their issuer, OCSP and revocation list, or null.</param>
+    /// <param name="downloadUrl">
+    /// The URL to embed in all certificates as the issuer, OCSP and revocation list location, or null for none.
+    /// </param>
     public TestPki(string? downloadUrl = null)
     {
         _downloadUrl = downloadUrl;
@@ -65,7 +67,7 @@ internal sealed class TestPki : IDisposable
         return PemEncoding.WriteString("X509 CRL", der) + "\n";
     }
 
-    /// <summary>Issues a server certificate for localhost, 127.0.0.1 and the name, which may be an IP address.</summary>
+    /// <summary>Issues a server certificate for localhost, 127.0.0.1 and the given name, which may be an IP address.</summary>
     public TestIdentity IssueServer(string name = "server", DateTimeOffset? notAfter = null)
     {
         var names = new SubjectAlternativeNameBuilder();
@@ -92,7 +94,7 @@ internal sealed class TestPki : IDisposable
 
             """;
 
-    /// <summary>Returns the options of a client that trusts only the root and downloads nothing.</summary>
+    /// <summary>Returns TLS client options that trust only the test root CA and disable certificate downloads.</summary>
     public SslClientAuthenticationOptions CreateClientOptions(TestIdentity? client = null) =>
         new()
         {

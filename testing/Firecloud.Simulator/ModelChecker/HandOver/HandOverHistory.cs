@@ -3,7 +3,9 @@ namespace Firecloud.Simulator.ModelChecker.HandOver;
 /// <summary>Defines the effect of each call, and checks that the results of the calls are linearizable.</summary>
 internal static class HandOverHistory
 {
-    /// <summary>The result of a retry that has found its first attempt. The call was applied, but returns no value.</summary>
+    /// <summary>
+    /// A wildcard that matches any result. It is used when a retry finds that its first attempt was already applied.
+    /// </summary>
     public const byte AnyResult = byte.MaxValue;
 
     /// <summary>Returns the new value of the key and the result of a call. The value 0 means that the key is absent.</summary>
@@ -17,7 +19,8 @@ internal static class HandOverHistory
         };
 
     /// <summary>
-    /// Returns true if all calls that are done, and any of the other started calls, can be put in a valid order.
+    /// Returns true if a valid sequential order exists that contains every completed call and any subset of the other started
+    /// calls.
     /// </summary>
     public static bool IsLinearizable(HandOverScope scope, in HandOverState state) =>
         CanContinue(scope.Calls, state, applied: 0, value: scope.HasValue ? (byte)1 : (byte)0);

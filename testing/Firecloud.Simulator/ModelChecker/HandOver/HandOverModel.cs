@@ -1,9 +1,10 @@
-// A model of the move of a shard (docs/internals/cells.md) for one key and two cells of three replicas. Each replica installs the
-// epochs of its cell at any time, and may skip them. Each Accept, Ingest and Purge reaches each replica at any time or never.
+// Models a shard move (docs/internals/cells.md) for one key and two cells (replica groups) of three replicas each. A replica can
+// install its cell's epochs at any time, and may skip some. Each Accept, Ingest and Purge message can reach each replica at any
+// time, or never.
 //
-// The quorum protocol has its own model, so this one simplifies it. Every attempt except a cached get runs at a new owner. A
-// Prepare, a Confirm, a quorum read, a pull, a scan and a recovery each read two replicas in one step, and a configuration
-// record is committed in one step.
+// The quorum protocol has its own model, so this one simplifies it. Every request attempt runs at a new shard owner, except a get
+// that is served from the owner's cache. Every operation that queries a quorum (Prepare, Confirm, quorum read, pull, scan and
+// recovery) reads two replicas atomically. A configuration change is also committed atomically.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using static Firecloud.Simulator.ModelChecker.HandOver.HandOverState;
@@ -38,7 +39,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         };
 
     /// <summary>
-    /// Returns the state in which cell 0 serves the shard. Its epoch is ahead, so that cell 1 must skip epochs.
+    /// Returns the initial state, in which cell 0 serves the shard. Cell 0 starts in a higher epoch than cell 1, which forces
+    /// cell 1 to skip epochs when it receives the shard.
     /// </summary>
     public static HandOverState CreateInitialState(HandOverScope scope)
     {
@@ -78,7 +80,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
     }
 
-    // Seals, releases, imports or settles the shard. The compare-and-set needs a quorum in the cell's latest epoch.
+    // Generates the transitions in which a cell commits the next stage of the shard move. A commit requires that a quorum has
+    // installed the cell's latest epoch.
     private void ChangeLocation(int cell)
     {
         var stage = _before.GetStage(cell);
@@ -153,7 +156,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
     }
 
-    // A promise does not reject an Ingest. The message stays in flight, because any driver can repeat it.
+    // Delivers an Ingest message, which copies the record from the source cell. The replica handles it regardless of its promised
+    // ballot. The message stays in flight after delivery, because the source cell can resend it at any time.
     private void HandleIngest(int cell, ref ReplicaState replica)
     {
         var (record, sealedStage) = (_before.Ingests[cell], cell == 1 ? 1 : 3);
@@ -191,7 +195,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         Emit(attempt.Cell, "has its record accepted by a replica", index);
     }
 
-    // Generates the steps that read two replicas. They must be in the same epoch, but it need not be the cell's latest one.
+    // Generates the transitions that read from a quorum of two replicas. Both replicas must be in the same epoch, which need not
+    // be the cell's latest epoch.
     private void ExpandQuorum(int cell, int first, int second)
     {
         var (a, b) = (_before.GetReplicas(cell)[first], _before.GetReplicas(cell)[second]);
@@ -201,12 +206,13 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         var (role, newest) = (placement.GetRole(0), a.Record.Version > b.Record.Version ? a.Record : b.Record);
         var isChosen = a.Record.Version == b.Record.Version && !a.IsUnaccepted && !b.IsUnaccepted;
         var purgeWatermark = Math.Max(a.PurgeWatermark, b.PurgeWatermark);
-        // The background copy accepts only pages from the epoch in which the copy started.
+        // The background copy of a moving shard accepts scan results only from the epoch in which the copy started.
         if (role == ShardRole.Exporting && a.Stage == _before.GetStage(cell))
             Scan(cell, a.Stage, newest, isChosen);
         if (scope.LosesState && !_before.HasLostState)
         {
-            // The crash vectors of the other two replicas invalidate the acknowledgements of the earlier incarnation.
+            // The recovered replica's earlier acknowledgements are discarded. They no longer count toward a quorum, because the
+            // other two replicas now know its new incarnation.
             _after.HasLostState = true;
             _after.GetReplicas(cell)[(second + 1) % ReplicasPerCell] = new ReplicaState
             {
@@ -271,7 +277,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
     }
 
-    // A scan can be repeated with another quorum, which models competing drivers.
+    // Models the scan with which the source cell finds the records to copy. The scan can be repeated with another quorum, because
+    // several nodes may run the copy concurrently.
     private void Scan(int cell, int stage, KeyRecord newest, bool isChosen)
     {
         if (isChosen && newest.Value == 0)
@@ -320,7 +327,8 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         return isDue && _before.Attempts[index].Phase == AttemptPhase.NotStarted;
     }
 
-    // Starts an attempt and returns its ballot. The attempt waits for a pull unless the same step executes it.
+    // Starts an attempt and returns its ballot. Unless the caller executes the attempt immediately, the attempt waits to pull the
+    // key's record from the other cell.
     private byte Start(int index, int cell, int stage)
     {
         var ballot = _before.GetNextBallot(_before.Epoch(cell, stage));
@@ -361,7 +369,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
         else
         {
-            // Only a retry reads the watermark, so the other scopes omit it and have fewer states.
+            // Only retries read the deduplication watermark. If no call is retried, store 0 to reduce the number of states.
             var watermark = _retriedCall < 0 ? (byte)0 : latest.DedupWatermark;
             attempt.Record = new KeyRecord(
                 attempt.Record.Version,

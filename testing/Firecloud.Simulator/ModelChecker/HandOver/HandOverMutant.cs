@@ -3,7 +3,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
-/// <summary>The rules of a move without the one rule that a mutant of the given name disables.</summary>
+/// <summary>A deliberately faulty variant of the shard move rules. The mutant's name selects the rule to disable.</summary>
 internal sealed class HandOverMutant(string name) : MoveRules
 {
     public bool SkipsWriteBack => name == "PullWithoutWriteBack";

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
 /// <summary>
-/// Translates the model's states for the product's <see cref="MoveRules"/>, which make all decisions of a move.
+/// Adapts the model's compact state to the production <see cref="MoveRules"/>, which make all decisions during a shard move.
 /// </summary>
 internal sealed class HandOverRules(MoveRules rules)
 {
@@ -16,7 +16,10 @@ internal sealed class HandOverRules(MoveRules rules)
 
     public MoveRules Moves => rules;
 
-    /// <summary>Returns a cell's placement in a stage. The seals up to that stage must have been committed.</summary>
+    /// <summary>
+    /// Returns a cell's view of the shard placement at the given stage of the move. All stages up to that one must have been
+    /// committed.
+    /// </summary>
     public Placement GetPlacement(ref HandOverState state, int cell, int stage)
     {
         var (there, back) = (state.Epoch(0, 1), state.Epoch(1, 3));
@@ -64,7 +67,7 @@ internal sealed class HandOverRules(MoveRules rules)
         return rules.IsIngested(Votes, members);
     }
 
-    // The model's round 1 stands for sequence 1 of round 0, which is the version of an ingested record.
+    // The model reserves round 1 for records that an Ingest message has copied. Their real version has round 0 and sequence 1.
     private static RecordVersion ToVersion(byte version) =>
         (version & 15) == 1
             ? new(new Ballot((uint)version >> 4, 0, 0, 0), 1)

@@ -1,10 +1,10 @@
 // The bounded configurations in which the model checker explores the hand-over of a shard between cells.
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
-/// <summary>A call of a client.</summary>
+/// <summary>A client call in the shard hand-over model.</summary>
 /// <param name="Kind">
-/// The operation: p is a put, i an increment, d a delete that returns the old value, g a get at a new owner, r a quorum read,
-/// and c a get from the cache of the owner that has executed the first call.
+/// The operation: p (put), i (increment), d (delete that returns the old value), g (get at a new shard owner), r (quorum read),
+/// or c (get served from the cache of the owner that executed the first call).
 /// </param>
 /// <param name="IsRetried">True if the reply to the first attempt is lost, and a second attempt starts at any time.</param>
 /// <param name="After">The index of the call that must end before this call starts, or -1.</param>
@@ -14,12 +14,12 @@ internal sealed record HandOverCall(char Kind, bool IsRetried, int After);
 /// <param name="Name">The name by which the command line selects the scope.</param>
 /// <param name="Moves">1 if the shard moves to cell 1, or 2 if it also moves back.</param>
 /// <param name="Script">
-/// Up to four calls, separated by commas. Each is the letter of its operation, followed by * if it is the one call that is
-/// retried, and by :N if it starts after call N has ended.
+/// Up to four comma-separated calls, each given by its operation letter. The suffix * marks the single call that is retried. The
+/// suffix :N makes a call start only after call N has ended.
 /// </param>
 internal sealed record HandOverScope(string Name, int Moves, string Script)
 {
-    /// <summary>Gets the scopes that every build checks exhaustively.</summary>
+    /// <summary>Gets the small bounded models, which every build checks exhaustively.</summary>
     public static IReadOnlyList<HandOverScope> Small { get; } =
     [
         new("move-put", 1, "p,g:1") { HasValue = true },
@@ -31,7 +31,7 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
         new("move-back", 2, "d,g:1") { HasValue = true, Purges = true },
     ];
 
-    /// <summary>Gets the scopes that are checked only on request.</summary>
+    /// <summary>Gets the large bounded models, which are checked only on request.</summary>
     public static IReadOnlyList<HandOverScope> Large { get; } =
     [
         new("move-two-gets", 1, "i,g,g:2") { HasValue = true },
@@ -48,7 +48,9 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
         new("move-back-retry", 2, "i*,g:1"),
     ];
 
-    /// <summary>Gets the name of a scope in which the model checker finds a violation, for each mutant of the model.</summary>
+    /// <summary>
+    /// Maps the name of each mutant (a deliberately broken protocol variant) to the name of a bounded model that exposes it.
+    /// </summary>
     public static IReadOnlyDictionary<string, string> ByMutant { get; } =
         new Dictionary<string, string>
         {
@@ -78,7 +80,10 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
     /// <summary>Gets a value indicating whether tombstones are purged.</summary>
     public bool Purges { get; init; }
 
-    /// <summary>Gets a value indicating whether the key has a lease, so that a get copies it instead of an Ingest.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the key has a lease. A shard move copies a leased key by reading it through the target
+    /// cell, instead of sending it in an Ingest message.
+    /// </summary>
     public bool HasLease { get; init; }
 
     /// <summary>Gets a value indicating whether one replica of either cell can lose its state.</summary>

@@ -3,15 +3,15 @@
 // A ballot or a version is one byte, with the epoch in the high four bits and the round in the low four bits. Every attempt has
 // its own ballot and writes at most one record, so versions need no sequence number. Round 1 is reserved for ingested records.
 //
-// A stage is one version of the shard's location: 0 in cell 0, 1 sealed for cell 1, 2 in cell 1, 3 sealed for cell 0, and 4 in
-// cell 0.
+// A stage numbers the progress of the shard's moves: 0 = in cell 0, 1 = sealed and moving to cell 1, 2 = in cell 1, 3 = sealed
+// and moving back, and 4 = in cell 0 again.
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
-/// <summary>The record of the key.</summary>
+/// <summary>The stored record of the model's only key.</summary>
 /// <param name="Version">The version, or 0 if there is no record.</param>
 /// <param name="Value">The value, or 0 if the key is absent.</param>
 /// <param name="HasRetriedCall">True if the deduplication list contains the call that is retried.</param>
@@ -23,18 +23,23 @@ internal readonly record struct KeyRecord(byte Version, byte Value, bool HasRetr
 
 internal struct ReplicaState
 {
-    // The flag uses the spare bit of Acknowledged, because a replica must fit into one word to be sorted.
+    // This flag is stored in an unused bit of Acknowledged, because sorting requires a replica's state to fit into 64 bits.
     private const int UnacceptedFlag = 1 << 7;
 
     public KeyRecord Record;
 
-    /// <summary>One bit for each attempt whose Accept the replica has acknowledged, and one for the Ingest.</summary>
+    /// <summary>
+    /// A bit mask of the messages that the replica has acknowledged: one bit for each attempt's Accept request, and one for the
+    /// Ingest message.
+    /// </summary>
     public byte Acknowledged;
     public byte Promised;
     public byte PurgeWatermark;
     public byte Stage;
 
-    /// <summary>Gets or sets a value indicating whether a recovery has stored the record although it was undecided.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether recovery copied the record without evidence that a quorum had accepted it.
+    /// </summary>
     public bool IsUnaccepted
     {
         readonly get => (Acknowledged & UnacceptedFlag) != 0;
@@ -50,7 +55,7 @@ internal enum AttemptPhase : byte
     Pulling,
     Accepting,
 
-    /// <summary>A quorum has accepted the record, but the Accept can still reach the other replica.</summary>
+    /// <summary>A quorum has accepted the record, but the Accept request can still reach the remaining replica.</summary>
     Chosen,
     Ended,
 }
@@ -79,7 +84,7 @@ internal struct CallState
     public CallStatus Status;
     public byte Result;
 
-    /// <summary>One bit for each call that was done before this call started.</summary>
+    /// <summary>A bit mask of the calls that completed before this call started.</summary>
     public byte Predecessors;
 }
 
@@ -96,14 +101,14 @@ internal struct HandOverState
     public const int ReplicasPerCell = 3;
     public const int Stages = 5;
 
-    /// <summary>The index of the retry. The lower indexes belong to the first attempts of the calls.</summary>
+    /// <summary>The attempt index reserved for the retry. Lower indexes identify each call's first attempt.</summary>
     public const int Retry = 4;
 
-    /// <summary>The index of the get with which the source copies the key.</summary>
+    /// <summary>The attempt index reserved for the get that the source cell sends to make the target cell copy the key.</summary>
     public const int CopyGet = 5;
     public const int AttemptCount = 6;
 
-    /// <summary>The index of the Ingest in <see cref="ReplicaState.Acknowledged"/>.</summary>
+    /// <summary>The position of the Ingest message's bit in <see cref="ReplicaState.Acknowledged"/>.</summary>
     public const int Ingest = 6;
 
     public InlineArray6<ReplicaState> Replicas;
@@ -114,10 +119,10 @@ internal struct HandOverState
     public InlineArray10<byte> Epochs;
     public CopyPhase Copy;
 
-    /// <summary>For each target cell, the record of the Ingest that has been sent to it, if any.</summary>
+    /// <summary>The record that has been sent to each cell in an Ingest message, if any.</summary>
     public InlineArray2<KeyRecord> Ingests;
 
-    /// <summary>The ballot and the value that the owner of the first call has cached, once that call is done.</summary>
+    /// <summary>The ballot and value that the shard owner caches when it completes the first call.</summary>
     public AttemptState Cache;
     public bool HasLostState;
 
@@ -137,7 +142,7 @@ internal struct HandOverState
     [UnscopedRef]
     public ref byte Epoch(int cell, int stage) => ref Epochs[(cell * Stages) + stage];
 
-    /// <summary>Returns the latest stage that a cell has committed.</summary>
+    /// <summary>Returns the latest stage of the shard move that the cell has committed.</summary>
     public int GetStage(int cell)
     {
         var stage = Stages - 1;
@@ -146,7 +151,7 @@ internal struct HandOverState
         return stage;
     }
 
-    /// <summary>Returns a ballot of an epoch that is higher than all of its earlier ballots.</summary>
+    /// <summary>Returns a new ballot that is higher than all earlier ballots in the given epoch.</summary>
     public byte GetNextBallot(int epoch)
     {
         var highest = Raise(Raise(epoch << 4 | 1, FirstBallot), Cache.Record.Version);

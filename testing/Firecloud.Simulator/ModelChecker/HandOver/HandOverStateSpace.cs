@@ -2,7 +2,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
-/// <summary>The states of the <see cref="HandOverModel"/> in one scope and under one set of rules.</summary>
+/// <summary>The state space of the <see cref="HandOverModel"/> for the given bounds and protocol rules.</summary>
 internal sealed class HandOverStateSpace(HandOverScope scope, MoveRules rules) : IStateSpace
 {
     public IExplorer CreateExplorer(Action<IExplorer> onSuccessor) => new HandOverModel(scope, rules, onSuccessor);
