@@ -4,13 +4,13 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Executes the batches of keys that replicas report, and responds when a batch is complete. The response paces the replica's
-/// scan. Safety does not depend on it.
+/// Processes the batches of keys that replicas report for expiration or rewriting, and responds when a batch is complete. The
+/// replica waits for the response before it sends its next batch, which affects only pacing and not safety.
 /// </summary>
 internal sealed class RefreshBatches(Proposer proposer)
 {
-    // Delays cannot slow down writers with very deep pipelines, so expiration must speed up instead. Its batches grow by their
-    // normal size each time that the writers get this many writes further ahead.
+    // Delayed replies cannot slow down clients that pipeline many writes, so expiration must speed up instead. The batch size
+    // multiplier increases by one each time expiration falls this many more writes behind.
     private const int ExcessPerBatchFactor = 4096;
 
     private readonly ProposerContext _context = proposer.Context;
@@ -89,7 +89,7 @@ internal sealed class RefreshBatches(Proposer proposer)
             var isWritten = state.ChosenUpTo.Ballot == ballot && state.ChosenUpTo.Sequence > batch.StartSequence;
             if (!isWritten && (state.PendingPrepare is not null || state.InFlight.Count > 0))
                 return false;
-            // Rewriting a tombstone is useless unless every member accepts it.
+            // Wait until every member has accepted the rewritten tombstone, because it cannot be purged before then.
             if (
                 batch.Request.Scan == RefreshScan.Tombstones
                 && state.LastAccept is { Record.IsTombstone: true, AwaitsPurge: false }
@@ -100,14 +100,15 @@ internal sealed class RefreshBatches(Proposer proposer)
         return _context.NowMs >= batch.StartedMs + batch.DelayMs;
     }
 
-    // Only expiration scans affect the write throttle. Leftover tombstones result from a failure and not from current writers.
+    // Reports a batch's progress to the expiration throttle. Tombstone scans are not measured, because their backlog is caused by
+    // an earlier failure and not by current writes.
     private void Measure(Batch batch)
     {
         if (batch.Request.Scan is not (RefreshScan.NewlyDue or RefreshScan.StillDue) || IsOtherScanBehind(batch))
             return;
         _measured = batch.Source;
         var items = batch.Written + (int)(_context.ExpiredValueItems - batch.StartValueItems);
-        // A batch in which most keys are blocked does not show how fast expiration is.
+        // Measure the expiration rate only if most of the batch's keys were written, because blocked keys would distort it.
         if (batch.Request.HasMore && 2 * batch.Written > batch.Request.Expired.Count)
             _context.ExpirationThrottle.OnProgress(items, _context.NowMs);
         else

@@ -17,14 +17,17 @@ internal sealed class RemoteRequest(GatewayPeer gateway, Request request, long a
     public long ArrivedMs => arrivedMs;
 
     /// <summary>
-    /// Gets or sets a value indicating whether a redirect must be followed by forwarding the request, because its gateway may be
-    /// unable to reach the shard owner. Only an admitted request may be forwarded, because the owner trusts this node.
+    /// Gets or sets a value indicating whether this node forwards a redirected request to the shard owner, which the gateway may
+    /// be unable to reach. The request must have passed this node's admission checks, because the owner trusts this node.
     /// </summary>
     public bool IsForwardable { get; set; }
 
     public Flow Flow => gateway.From.IsOfOtherCell ? Flow.ForTag(request.PrincipalTag) : gateway.Flow;
 
-    /// <summary>Gets the tag of the principal to which the request is charged. Only a member may name the principal.</summary>
+    /// <summary>
+    /// Gets the tag of the principal to which the request is charged. The tag in the request is trusted only if a cluster member
+    /// sent it.
+    /// </summary>
     public ushort PrincipalTag => gateway.From.Principal is null ? request.PrincipalTag : Flow.PrincipalTag;
 
     public Key Key => request.Key;

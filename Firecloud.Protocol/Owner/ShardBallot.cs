@@ -24,9 +24,9 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
 
     /// <summary>Returns true if a ballot predates the shard's move to this cell or this cell's last loss of state.</summary>
     /// <remarks>
-    /// The round of such a ballot must be ignored, because this cell cannot verify it. Ignoring it is safe, because all ballots
-    /// of this cell are higher. The cell's incarnation is the epoch that marks the loss. It is capped at the current epoch here,
-    /// because an empty cell has a higher incarnation and would otherwise ignore its own ballots.
+    /// The round number of such a ballot cannot be verified and must be ignored, which is safe because this cell's own ballots
+    /// are all higher. Placement.Incarnation is the epoch that marks the loss of state. It is capped at the current epoch,
+    /// because in an empty cell it is higher, and that cell would ignore its own ballots.
     /// </remarks>
     public bool IsFromEarlierCell(Ballot ballot) =>
         ballot.Epoch < context.Configuration.Placement.GetArrivalEpoch(shard)

@@ -23,7 +23,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     public int Shard { get; } = shard;
 
-    /// <summary>Gets what the node's cell does with the shard in the current epoch.</summary>
+    /// <summary>Gets the role that this node's cell has for the shard in the current epoch, such as importing it.</summary>
     public ShardRole Role { get; } = context.Configuration.GetRole(shard);
 
     /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
@@ -46,7 +46,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public int CachedKeyCount => _keys.Count;
 
     /// <summary>
-    /// Gets or sets the tail of the linked list of this owner's calls, which <see cref="QuorumCallTable"/> maintains.
+    /// Gets or sets the last node in the linked list of this owner's quorum calls. <see cref="QuorumCallTable"/> maintains the
+    /// list.
     /// </summary>
     public QuorumCall? LastCall { get; set; }
 
@@ -420,7 +421,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         else if (latest.DueAt == 0 && latest.Version.Ballot != Ballot)
         {
-            // The replica has an incomplete write of an earlier owner, which it would report forever unless it is superseded.
+            // The latest record never expires, so the replica must be reporting an incomplete write by an earlier owner.
+            // Supersede that write, or the replica would keep reporting it.
             Rewrite(state, latest);
         }
     }

@@ -30,7 +30,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
     }
 
-    /// <summary>Reports whether a key has been written since a read version. The check does not wait for a lock.</summary>
+    /// <summary>
+    /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
+    /// </summary>
     public void Check(KeyState state, PendingOperation pending, bool confirmed)
     {
         var passes = context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
@@ -44,7 +46,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         owner.DeferredReplies.Add(state, pending, reply, confirmed);
     }
 
-    /// <summary>Removes an attempt's lock and applies its write. The operation is idempotent.</summary>
+    /// <summary>
+    /// Removes a transaction attempt's lock from a key and applies the attempt's write. The operation is idempotent.
+    /// </summary>
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
@@ -55,14 +59,15 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             );
         if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
         {
-            // The reply permits the reuse of the slot, so it must wait until the record without the lock is known to be chosen.
+            // The attempt's lock is already gone. Reply only after the latest record is known to be chosen, because the client
+            // may then reuse the transaction's commit slot.
             owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
             return;
         }
         if (owner.IsFromEarlierCell(held.Version.Ballot) && state.ChosenUpTo < latest.Version)
         {
-            // Wait until a quorum has stored the lock that came from the previous cell. A replica without that lock would mistake
-            // the commit for a copied record, and would not report it to watchers.
+            // The lock was taken before the shard moved to this cell, so wait until a quorum here has stored it. A replica
+            // without the lock would mistake the commit for a record copied by the move, and would not report it to watchers.
             Reply(pending, ReplyStatus.NotReady);
             return;
         }
@@ -89,8 +94,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return true;
         if (!context.LockWaits.CanAdd(state.LockQueue, pending))
         {
-            // Report an overdue lock here, because no queued request will do so. A lock that is not overdue is left alone,
-            // because any client can fill the wait table.
+            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
+            // not reported, or any client could abort transactions by filling the lock wait table.
             if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
                 context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
             Reply(pending, ReplyStatus.Busy);
@@ -122,11 +127,12 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         );
     }
 
-    /// <summary>Returns all waiting requests of a key to their gateways, because the shard is lost.</summary>
+    /// <summary>Rejects all requests that are waiting for a key's lock, because this node no longer owns the shard.</summary>
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
 
-    // A long lock timeout outlasts the waiting requests, so its deadline is stored with the key when the first request arrives.
+    // Returns the time at which to report a lock as overdue. For a long timeout, that time is stored with the key, because the
+    // waiting requests time out first and a new wait queue would restart the timer.
     private long GetResolveAtMs(KeyState state, TransactionLock held)
     {
         if (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs)
@@ -136,8 +142,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         return state.LongLock.ResolveAtMs;
     }
 
-    // Executes the waiting requests until one of them locks the key again. The others must be older than the new holder to keep
-    // waiting, unless they hold no locks.
+    // Executes the waiting requests until one of them locks the key again. A remaining request keeps waiting only if its
+    // transaction is older than the new lock holder or holds no locks.
     private void Resume(LockQueue queue)
     {
         var state = queue.State;

@@ -4,30 +4,30 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Measures the rate of one kind of background work while it is behind, and computes the delays that keep the writes which cause
-/// the work below that rate. Only progress starts the throttle, so blocked work delays no write.
+/// Throttles the writes that create background work, such as expiration, to the measured rate of that work while it has a
+/// backlog. Throttling starts only when the work reports progress, so stalled work does not delay writes.
 /// </summary>
 /// <param name="sampleMs">The duration of one measurement. A backlog that ends sooner has no effect.</param>
 /// <param name="releaseMs">The time over which the limit is lifted after the work has caught up.</param>
-/// <param name="maxMsPerItem">The highest cost that a measurement can yield, which ensures a minimum write rate.</param>
+/// <param name="maxMsPerItem">The upper bound on the measured time per work item, which ensures a minimum write rate.</param>
 internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPerItem)
 {
-    /// <summary>The shortest time to live for which the result of a conditional write may be delayed.</summary>
+    /// <summary>A conditional write with a shorter TTL is not delayed, because it may acquire a short-lived lock.</summary>
     public const int MinDelayedLockMs = 10 * Reply.MaxDelayMs;
 
     // Work counts as blocked after this time without progress.
     private const int MaxGapMs = 3000;
 
-    // The permitted rate falls from the rate of the work to half of it over this time, so that the backlog shrinks.
+    // Over this period, the permitted write rate falls from 100% to 50% of the background work rate, so that the backlog shrinks.
     private const double TightenMs = 10_000;
 
-    // A gateway may be ahead of its share by this time without any delay.
+    // The burst allowance. A gateway's writes are delayed only when they are more than this far ahead of its permitted rate.
     private const int BurstMs = 50;
 
     // A value of this size makes the expiration of its key about twice as expensive.
     private const int BytesPerItem = 4096;
 
-    // The time until which each gateway has used up its share.
+    // For each gateway, the time at which its writes so far would have finished at its permitted rate.
     private readonly Dictionary<ulong, double> _usedUntilMs = [];
     private int _busyGateways = 1;
     private long _nextCountMs = long.MinValue;
@@ -38,18 +38,18 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
     private long _sampleItems;
     private double _msPerItem;
 
-    /// <summary>Gets the number of writes by which the writers have outrun the work while it has been behind.</summary>
+    /// <summary>Gets the number of writes in excess of the completed work items since the current backlog began.</summary>
     public long Excess { get; private set; }
 
     /// <summary>
-    /// Returns the number of items that a value counts as in addition to its key. Otherwise, the expiration of a few large values
-    /// would impose its low rate on the writers of small ones.
+    /// Returns the number of extra work items to count for a value, based on its size. Without this weighting, a few large values
+    /// that are slow to expire would throttle the clients that write small ones.
     /// </summary>
     public static int CountItems(byte[]? value) => (value?.Length ?? 0) / BytesPerItem;
 
     public bool IsBehind(long nowMs) => nowMs < _behindUntilMs;
 
-    /// <summary>Records that items were completed while more are waiting.</summary>
+    /// <summary>Records that background work items were completed and a backlog remains.</summary>
     public void OnProgress(int items, long nowMs)
     {
         if (IsBehind(nowMs))
@@ -63,8 +63,8 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
         (_sampleStartMs, _sampleItems, _limitedUntilMs) = (nowMs, 0, nowMs + releaseMs);
     }
 
-    /// <summary>Records that no more items are waiting.</summary>
-    /// <param name="msPerItem">The cost of the last items. It corrects a measurement that included a pause.</param>
+    /// <summary>Records that the background work no longer has a backlog.</summary>
+    /// <param name="msPerItem">The recent time per work item, used to correct an estimate that a pause has inflated.</param>
     public void OnCaughtUp(double msPerItem = double.PositiveInfinity)
     {
         (_behindUntilMs, Excess) = (long.MinValue, 0);

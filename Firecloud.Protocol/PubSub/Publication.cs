@@ -20,7 +20,7 @@ internal readonly record struct ChannelMessage(byte[] Channel, byte[] Payload)
 /// <returns>The number of receivers of each message.</returns>
 internal delegate Task<int[]> MessageDelivery(string user, IReadOnlyList<ChannelMessage> messages, bool followsLoss);
 
-/// <summary>Consecutive messages of one client, which are to be sent to the other members.</summary>
+/// <summary>Consecutive Pub/Sub messages from one client that must be sent to the other members.</summary>
 /// <param name="user">The name of the client's user.</param>
 /// <param name="messages">At least one message.</param>
 internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> messages)
@@ -39,14 +39,14 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
     public long PublishedMs { get; private set; }
 
     /// <summary>
-    /// Gets a task that completes when no more members are awaited. Its result is the number of receivers of each message at the
-    /// members that have acknowledged it.
+    /// Gets a task that completes when the publication stops waiting for acknowledgements. Its result is the receiver count of
+    /// each message, summed over the members that acknowledged it.
     /// </summary>
     public Task<int[]> Task => _completion.Task;
 
     /// <summary>
-    /// Creates a copy for the members of another cell. This publication waits for the copy and adds its receivers. All copies
-    /// must be created before this publication is started.
+    /// Creates a copy to send to another cell. This publication waits for the copy to complete, and includes the copy's receiver
+    /// counts in its result. All copies must be created before this publication is started.
     /// </summary>
     public Publication CreateCopy()
     {
@@ -61,7 +61,9 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
         CompleteIfDone();
     }
 
-    /// <summary>Counts the receivers of a message at a member, if that member is still awaited.</summary>
+    /// <summary>
+    /// Adds the receiver count that a member reported for a message, if the publication is still waiting for that member.
+    /// </summary>
     public void AddReceivers(int member, int index, int receivers)
     {
         if (_awaited.Contains(member))

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Protocol.PubSub;
 
-/// <summary>Receives the batches of the other members, and delivers each message at most once.</summary>
+/// <summary>Receives batches of Pub/Sub messages from other members, and delivers each message at most once.</summary>
 /// <param name="deliver">Passes the messages to the local subscribers.</param>
 internal sealed class PublishInbox(MessageDelivery deliver)
 {
@@ -13,7 +13,7 @@ internal sealed class PublishInbox(MessageDelivery deliver)
         _sources.GetValueOrDefault((batch.From, batch.Id.User)) is { Receivers.IsCompleted: false } source
         && (source.Boot, source.Sequence) == (batch.Id.SenderBoot, batch.Id.Sequence);
 
-    /// <summary>Handles a batch that is addressed to this run of the node.</summary>
+    /// <summary>Handles a batch that is addressed to this node's current boot ID.</summary>
     /// <returns>The receiver counts for the acknowledgement, or null if the sender no longer waits for this batch.</returns>
     public Task<int[]>? OnBatch(PublishBatch batch)
     {
@@ -44,7 +44,8 @@ internal sealed class PublishInbox(MessageDelivery deliver)
 
         public Task<int[]>? Receivers { get; set; }
 
-        // Returns the payload that a part completes. A message whose earlier parts are missing is discarded.
+        // Adds one part of a split message, and returns the payload once the message is complete. A message whose earlier parts
+        // are missing is discarded.
         public byte[]? Assemble(MessagePart part)
         {
             var payload = _partial;

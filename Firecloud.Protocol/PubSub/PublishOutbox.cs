@@ -1,8 +1,8 @@
 // Every message is sent to every other member, so members exchange no subscriptions and a new subscription is effective as soon
 // as its own node knows it. See "Publish and subscribe" in docs/concepts/architecture.md.
 //
-// A publisher waits for the members that respond, which bounds their streams. Messages for the other members are kept for a
-// limited time and up to a limited size, so that a route change, a restart or a reconfiguration loses nothing. The next batch
+// A publisher waits for acknowledgements from responsive members, which bounds their backlog. Messages for unresponsive members
+// are kept up to a time and size limit, so that a route change, a restart or a reconfiguration loses nothing. The next batch
 // reports any discarded messages, and the member then disconnects the subscribers that may have missed them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -18,7 +18,7 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     /// <summary>The time for which a message is kept for a member that does not respond, in milliseconds.</summary>
     public const int RetentionMs = 10_000;
 
-    /// <summary>The total size of the messages that are kept for a member that does not respond, in bytes.</summary>
+    /// <summary>The maximum total size of the messages retained for an unresponsive member, in bytes.</summary>
     public const int MaxRetainedBytes = 16 << 20;
 
     private readonly Dictionary<int, Dictionary<string, PublishStream>> _streams = []; // By member and user.
@@ -65,7 +65,10 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
             _streams.TryAdd(member, []);
     }
 
-    /// <summary>Sets the members to which batches are sent, and those among them for which publishers do not wait.</summary>
+    /// <summary>
+    /// Updates the reachable and suspected members. Batches are sent to all reachable members, but publishers do not wait for
+    /// suspected ones.
+    /// </summary>
     public void SetView(MemberSet reachable, MemberSet suspected, long nowMs)
     {
         var lost = _responsive - (reachable - suspected);

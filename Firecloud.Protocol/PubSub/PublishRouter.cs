@@ -16,10 +16,10 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
     private readonly Dictionary<int, CellExchange> _others = [];
     private long _droppedForFormerCells;
 
-    /// <summary>Gets the exchange with the local node's own cell.</summary>
+    /// <summary>Gets the Pub/Sub outbox and inbox for the local cell.</summary>
     public CellExchange Home { get; } = new(new PublishOutbox(self, boot, maxBatchBytes), new PublishInbox(deliver));
 
-    /// <summary>Gets the exchanges with the other cells.</summary>
+    /// <summary>Gets the Pub/Sub outbox and inbox for each remote cell.</summary>
     public Dictionary<int, CellExchange>.ValueCollection Others => _others.Values;
 
     /// <inheritdoc cref="PublishOutbox.IsIdle"/>
@@ -48,7 +48,7 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
         }
     }
 
-    /// <summary>Updates which members of the other cells receive batches, and for which of them publishers wait.</summary>
+    /// <summary>Updates which members of remote cells are reachable and which are suspected.</summary>
     public void SetLinkStates(Func<Member, bool> isReachable, Func<Member, bool> isSuspected, long nowMs)
     {
         foreach (var cell in Others)
@@ -58,7 +58,9 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
             MemberSet.Of([.. members.Index().Where(m => m.Item != Member.Vacant && predicate(m.Item)).Select(m => m.Index)]);
     }
 
-    /// <summary>Returns the exchange with the other cell that has a member at an address, or null if there is none.</summary>
+    /// <summary>
+    /// Returns the outbox and inbox for the remote cell that contains the given member, or null if there is none.
+    /// </summary>
     public CellExchange? FindOther(Member address) => Others.FirstOrDefault(cell => cell.Members.Any(address.HasSameAddress));
 
     public void Publish(Publication publication, long nowMs)
@@ -77,7 +79,7 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
     }
 }
 
-/// <summary>The state of the exchange of published messages with one cell.</summary>
+/// <summary>The outbox and inbox for exchanging Pub/Sub messages with one cell.</summary>
 /// <param name="outbox">The messages that are sent to the cell's members.</param>
 /// <param name="inbox">The receiver of each <see cref="PublishBatch"/> from the cell's members.</param>
 internal sealed class CellExchange(PublishOutbox outbox, PublishInbox inbox)

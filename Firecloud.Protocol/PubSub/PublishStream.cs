@@ -3,8 +3,8 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Protocol.PubSub;
 
 /// <summary>
-/// The messages of one user that one member has not acknowledged. Only one batch is in flight, which keeps the messages in order
-/// and limits the data that replication traffic on the same connection can have to wait for.
+/// Queues one user's Pub/Sub messages until the receiving member acknowledges them. Only one batch is in flight at a time, which
+/// keeps the messages in order and limits how long they can delay replication traffic on the same connection.
 /// </summary>
 /// <param name="member">The index of the receiving member.</param>
 internal sealed class PublishStream(int member)
@@ -25,13 +25,13 @@ internal sealed class PublishStream(int member)
     private readonly Queue<(Publication Source, int Index)> _unsent = [];
     private readonly List<(Publication Source, int Index)> _sent = []; // One entry for each part of the batch.
     private PublishBatch? _batch;
-    private int _offset; // The number of bytes of the first unsent message that earlier batches contained.
+    private int _offset; // How many bytes of the first queued message were already sent in earlier batches.
     private ulong _receiverBoot;
     private int _transmissions;
     private long _firstSentMs;
     private long _lastSentMs;
     private long _silentSinceMs;
-    private long _lastDroppedMs; // The latest time at which a discarded message was published.
+    private long _lastDroppedMs; // The publish time of the newest discarded message.
     private long _droppedBeforeBatch;
     private long _reportedDropped; // The number of discarded messages that no longer have to be reported to the member.
 
@@ -57,7 +57,9 @@ internal sealed class PublishStream(int member)
         }
     }
 
-    /// <summary>Starts the next batch, if messages or the report of a loss are waiting and no batch is in flight.</summary>
+    /// <summary>
+    /// Starts the next batch if none is in flight and there are messages to send or discarded messages to report.
+    /// </summary>
     /// <param name="from">The index of the local member.</param>
     /// <param name="id">The ID of the batch, whose sequence number must exceed all earlier ones.</param>
     /// <param name="maxBytes">The approximate maximum size of the batch, in bytes.</param>
@@ -144,7 +146,7 @@ internal sealed class PublishStream(int member)
             _batch = _batch with { ReceiverBoot = _receiverBoot, FollowsLoss = _batch.FollowsLoss && HasUnreportedLoss };
     }
 
-    /// <summary>Lets the publishers of all messages in the stream continue. The messages are still sent.</summary>
+    /// <summary>Stops publishers from waiting for this member's acknowledgements. Their queued messages are still sent.</summary>
     public void StopAwaiting()
     {
         foreach (var (source, _) in _sent.Concat(_unsent))
@@ -169,7 +171,8 @@ internal sealed class PublishStream(int member)
         (Dropped, _lastDroppedMs) = (Dropped + 1, Math.Max(_lastDroppedMs, source.PublishedMs));
     }
 
-    // The rest of a message whose part is discarded must not be sent, because the receiver could append it to another message.
+    // Discards the current batch. If the batch ends in the middle of a message, the rest of that message is discarded too,
+    // because the receiver could append it to another message.
     private void DropBatch()
     {
         for (var i = 0; i < _sent.Count; i++)

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Protocol.PubSub;
 
-/// <summary>One query of a client for the subscriptions at all other members.</summary>
+/// <summary>A client's query that collects the Pub/Sub subscriptions from all other members.</summary>
 /// <param name="query">The query. Its nonce is replaced.</param>
 /// <param name="unresponsive">
 /// The members that have not responded to the earlier queries of the same command. They are skipped, so that each of them delays
@@ -22,14 +22,16 @@ internal sealed class SubscriptionSurvey(SubscriptionQuery query, HashSet<(CellE
 
     public long SentMs { get; set; }
 
-    /// <summary>Gets the completion, whose result has one page for each member that has responded in time.</summary>
+    /// <summary>
+    /// Gets the task completion source, whose result has one page of subscriptions from each member that responded in time.
+    /// </summary>
     public TaskCompletionSource<List<SubscriptionPage>> Completion { get; } =
         new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
 /// <summary>Sends subscription queries to the reachable members of all cells and collects their reports.</summary>
 /// <param name="router">The source of the members and of their link states.</param>
-/// <param name="firstNonce">A number that differs between the runs of the node.</param>
+/// <param name="firstNonce">The initial query nonce, which must be different after each restart of the node.</param>
 internal sealed class SubscriptionSurveys(PublishRouter router, ulong firstNonce)
 {
     /// <summary>The maximum time for which a survey waits, in milliseconds.</summary>
@@ -79,7 +81,7 @@ internal sealed class SubscriptionSurveys(PublishRouter router, ulong firstNonce
         }
     }
 
-    /// <summary>Ends all surveys with the pages that they have received.</summary>
+    /// <summary>Completes all pending subscription queries with the responses received so far.</summary>
     public void CompleteAll()
     {
         foreach (var survey in _pending.Values)

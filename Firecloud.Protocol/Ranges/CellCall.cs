@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="cell">The cell that must respond.</param>
 /// <param name="request">The request, whose nonce and timeout are replaced for each member.</param>
 /// <param name="startedMs">The time at which the call started, on a monotonic clock in milliseconds.</param>
-/// <param name="expectedMs">The duration of the previous call. Earlier hedges would overload a slow cell.</param>
+/// <param name="expectedMs">The duration of the previous call. Sending hedged requests sooner would overload a slow cell.</param>
 internal sealed class CellCall(Cell cell, CellRangeRequest request, long startedMs, long expectedMs)
     : MemberCall<Member>(Math.Max(HedgeDelayMs, 2 * expectedMs), MaxHedgeDelayMs)
 {
@@ -36,7 +36,7 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
 
     /// <summary>Returns the member that must receive the request now, or null if the call keeps waiting.</summary>
     /// <param name="responsive">The responsive members of the cell.</param>
-    /// <param name="random">The source that spreads the calls over the members.</param>
+    /// <param name="random">The random source that is used to balance calls across the members.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public Member? TakeNextMember(IReadOnlyList<Member> responsive, Random random, long nowMs)
     {
@@ -51,7 +51,7 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
     public bool HasFailed(IReadOnlyList<Member> responsive, int graceMs, long nowMs) =>
         responsive.Count == 0 ? nowMs - _hadMembersMs >= graceMs : responsive.All(Refusals.ContainsKey);
 
-    /// <summary>Returns the reason why the call has no response, which names the cell.</summary>
+    /// <summary>Returns a refusal that names the cell and explains why the call failed.</summary>
     public OperationResult GetRefusal(IReadOnlyList<Member> responsive)
     {
         var refusal =

@@ -30,7 +30,7 @@ internal static class CellMerge
         var (entries, bytes) = (new List<RangeEntry>(Math.Min(candidates.Count, request.Limit)), 0L);
         foreach (var entry in candidates)
         {
-            // Both cells of an unfinished move can return a key.
+            // Skip duplicates, because the source and target cells can both return a key while its shard is moving.
             if (entries.Count > 0 && entries[^1].Key == entry.Key)
                 continue;
             bytes += RangeRead.GetSize(entry);

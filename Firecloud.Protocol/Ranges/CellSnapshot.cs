@@ -21,7 +21,10 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
 
     public bool HasQuorum => ChooseQuorum() is not null;
 
-    /// <summary>Returns the rounds that read the next page of a cursor. If they fail, <see cref="HasQuorum"/> is false.</summary>
+    /// <summary>
+    /// Yields the request rounds that read the next page of records into a cursor. If the read fails, <see cref="HasQuorum"/>
+    /// becomes false.
+    /// </summary>
     public IEnumerable<SnapshotRound> ReadPage(Cursor cursor)
     {
         for (var attempt = 1; attempt <= MaxReadAttempts && ChooseQuorum() is { } quorum; attempt++)
@@ -46,7 +49,7 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     private static int GetVotes(Configuration configuration, Member member) =>
         configuration.Members.Select((each, slot) => each.HasSameAddress(member) ? configuration.Votes[slot] : 0).Sum();
 
-    // Takes the latest record of each key, as a Prepare does, up to the end of the shortest page.
+    // Merges the members' pages by keeping the newest record of each key. The merge stops at the last key that all pages cover.
     private static void Merge(SnapshotResponse[] pages, Cursor cursor)
     {
         var end = pages.Where(page => page.Last is not null).MinBy(page => page.Last!.Value, Key.ByBytes)?.Last;

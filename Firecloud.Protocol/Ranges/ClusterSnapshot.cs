@@ -39,7 +39,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
 
     public uint HighestEpoch => _cells.Max(cell => cell.Configuration.Epoch);
 
-    /// <summary>Returns the rounds that take the snapshot.</summary>
+    /// <summary>Yields the request rounds that the caller must send to take the snapshot.</summary>
     /// <param name="timeoutMs">The time for which the paused replicas wait for the slowest one, in milliseconds.</param>
     public IEnumerable<SnapshotRound> Take(int timeoutMs)
     {
@@ -47,7 +47,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
             .Members.Concat(home.Placement.OtherCells.SelectMany(cell => cell.Members))
             .Where(member => member != Member.Vacant)
             .DistinctBy(member => (member.Host, member.Port));
-        // The probe keeps handshakes and failed members from prolonging the pause.
+        // Probe the members first, so that connection handshakes and failed members do not prolong the replicas' pause.
         var probe = new SnapshotRound([.. members], new(SnapshotStep.Probe, id, 0, KeyInterval.All), 4 * timeoutMs);
         yield return probe;
         if (!TryCover(probe.Done))
@@ -65,7 +65,9 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
     public SnapshotRound CreateRound(SnapshotStep step, int timeoutMs) =>
         new(_paused, new(step, id, 0, KeyInterval.All), timeoutMs);
 
-    /// <summary>Returns the rounds that read all user keys. The result is incomplete after a <see cref="Failure"/>.</summary>
+    /// <summary>
+    /// Yields the request rounds that read all user keys. The result is incomplete if <see cref="Failure"/> is set.
+    /// </summary>
     /// <param name="add">Receives each key that has a value, in key order.</param>
     public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)
     {
@@ -171,7 +173,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         return gaps == 0;
     }
 
-    // The map has no cluster ID until a second cell is added.
+    // A single-cell cluster cannot be identified by its cluster map, which has no cluster ID until a second cell is added.
     private bool IsOfThisCluster(Configuration other) =>
         other.Shards == home.Shards
         && (other.Placement.Map.IsOfSameCluster(home.Placement.Map) || other.Placement.Cell == home.Placement.Cell);

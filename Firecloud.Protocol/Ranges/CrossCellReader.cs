@@ -28,7 +28,9 @@ internal sealed class CrossCellReader(
     Rules? rules = null
 )
 {
-    /// <summary>The number of reads of one principal that collect responses at a time. It bounds the buffered bytes.</summary>
+    /// <summary>
+    /// The maximum number of concurrent cross-cell reads per principal, which bounds the memory for buffered responses.
+    /// </summary>
     public const int MaxRunningPerPrincipal = 16;
 
     private const int RetryDelayMs = 20;
@@ -36,7 +38,7 @@ internal sealed class CrossCellReader(
     private const int MinCellBytes = 4 << 10;
     private const int ExtraKeys = 16;
 
-    // Stands for the local reader, which is the only member of the local cell that is asked.
+    // A placeholder member list for the local cell, whose requests always go to this node's own RangeReader.
     private static readonly Member[] LocalMember = [Member.Vacant];
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -88,7 +90,9 @@ internal sealed class CrossCellReader(
         StartWaiting(sent.Read.Origin.Flow.Principal, nowMs);
     }
 
-    /// <summary>Repeats overdue requests and incomplete attempts, and ends the reads that are abandoned or late.</summary>
+    /// <summary>
+    /// Retries overdue requests and incomplete attempts, and ends the reads that were canceled or have timed out.
+    /// </summary>
     public void OnTick(long nowMs)
     {
         if (IsIdle)
@@ -164,7 +168,7 @@ internal sealed class CrossCellReader(
         foreach (var call in read.Calls.Where(call => call.Response is null))
         {
             var members = GetMembers(view, call.Cell);
-            // The local reader loses no request, so it is asked only once.
+            // A request to the local reader cannot be lost, so it is never retried.
             var isWaitingForLocal = ReferenceEquals(members, LocalMember) && read.HasAskedLocal;
             if (!isWaitingForLocal && call.TakeNextMember(members, random, nowMs) is { } member)
                 Send(read, call, member, nowMs);
@@ -188,7 +192,8 @@ internal sealed class CrossCellReader(
         var cells = needed.Concat(needed.Select(shard => shard.Source).OfType<ShardLocation>()).CountBy(s => s.Cell);
         foreach (var (cell, shards) in cells)
         {
-            // Keys are spread evenly over the shards, so a little more than the cell's share almost always fills the response.
+            // Request slightly more than this cell's proportional share of the keys. That is almost always enough to fill the
+            // merged response, because keys are spread evenly over the shards.
             var share = Math.Min(1, 1.25 * shards / needed.Count);
             var limit = Math.Min(request.Limit, (int)(share * Math.Min(request.Limit, RangeRead.MaxRecords)) + ExtraKeys);
             var maxBytes = Math.Max(MinCellBytes, (int)(share * RangeRead.MaxResponseBytes));
@@ -209,7 +214,7 @@ internal sealed class CrossCellReader(
 
     private void Send(Read read, CellCall call, Member member, long nowMs)
     {
-        // The cell stops before this node does, so that the keys that the cell has found by then still arrive in time.
+        // Give the cell a shorter timeout than the overall read, so that its partial result still arrives before the deadline.
         var timeoutMs = (int)Math.Max(1, (read.Origin.DeadlineMs - nowMs) * 7 / 8);
         var request = call.Request with { Nonce = ++_nonce, Request = call.Request.Request with { TimeoutMs = timeoutMs } };
         _sent[request.Nonce] = (read, call, member);

@@ -32,7 +32,7 @@ internal sealed class RangeRead(
     private const int MaxRounds = 16;
     private const int EntryOverheadBytes = 24;
 
-    // Limits the Merkle tree leaves that one page visits, because empty leaves do not count toward the record limit.
+    // The maximum number of Merkle tree leaves to visit per round. The record limit alone would not bound a scan of empty leaves.
     private const int MaxLeavesPerRound = 4096;
 
     private readonly List<RangeEntry> _entries = [];
@@ -56,9 +56,7 @@ internal sealed class RangeRead(
     /// <summary>Gets the operation that reads a key whose value the replicas' pages do not determine.</summary>
     public static Operation KeyRead { get; } = Operation.Get with { ReturnsExpiry = true };
 
-    /// <summary>
-    /// Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.
-    /// </summary>
+    /// <summary>Gets the originating single-cell request, or null if the read covers all cells.</summary>
     public CellRangeRequest? CellRequest { get; init; }
 
     /// <summary>Gets the configuration of the latest merged round, or null if no round has been merged.</summary>
@@ -72,7 +70,7 @@ internal sealed class RangeRead(
 
     public long DeadlineMs => arrivedMs + request.TimeoutMs;
 
-    /// <summary>Gets or sets the round whose pages are outstanding, or null.</summary>
+    /// <summary>Gets or sets the round that is waiting for pages of records from the replicas, or null.</summary>
     public RangeRound? Round { get; set; }
 
     /// <summary>Gets or sets a value indicating whether the read has had to wait for the rounds of other reads.</summary>
@@ -104,7 +102,8 @@ internal sealed class RangeRead(
 
     public RangePageRequest CreatePageRequest(int self, ulong nonce)
     {
-        // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
+        // Request only as many records as the response still needs. Request more in each later round, because tombstones have
+        // then kept the earlier rounds from reaching the limit.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
         var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
@@ -116,7 +115,9 @@ internal sealed class RangeRead(
         };
     }
 
-    /// <summary>Takes the keys of a round that has a quorum. Call <see cref="CompleteRound"/> after all gets.</summary>
+    /// <summary>
+    /// Processes the keys merged from a quorum's pages. Call <see cref="CompleteRound"/> after the returned keys have been read.
+    /// </summary>
     /// <param name="round">The round.</param>
     /// <param name="merged">The result of <see cref="RangeRound.Merge()"/>.</param>
     /// <param name="rules">The protocol rules.</param>
@@ -149,7 +150,8 @@ internal sealed class RangeRead(
         _remainingAfterMerged = (i < keys.Count ? keys[i - 1].Key : last) is { } key
             ? Order.After(_remaining!, key)
             : _remaining!.After(round.Request.Interval, request.IsReverse);
-        // The rest of the page is discarded, so the next page is no longer than the part that was used.
+        // If the limit on gets was reached, the rest of this page is discarded, so shrink the next page to the size that was
+        // used.
         _maxPageRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxPageRecords, RangePageServer.MaxEntries);
         PendingGets = gets.Count;
         return gets;

@@ -48,7 +48,7 @@ internal sealed class RangeReader(
     private const int HedgeDelayMs = 50;
     private const int RetryIntervalMs = 400;
 
-    /// <summary>The result of a read whose flow was closed.</summary>
+    /// <summary>The result of a read that was canceled because its client's request flow was closed.</summary>
     public static readonly OperationResult Cancelled = OperationResult.Refused(RefusalCode.Cancelled, "The read was cancelled.");
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -78,7 +78,8 @@ internal sealed class RangeReader(
     public List<(ReplyTarget ReplyTo, CellRangeResponse Response)> CellResponses { get; } = [];
 
     /// <summary>
-    /// Gets the reads that need other cells. <see cref="CrossCellReader"/> ends each with <see cref="Respond"/>.
+    /// Gets the reads that need keys from other cells. <see cref="CrossCellReader"/> executes them and passes each result to
+    /// <see cref="Respond"/>.
     /// </summary>
     public Queue<RangeRead> CrossCellReads { get; } = [];
 
@@ -87,7 +88,8 @@ internal sealed class RangeReader(
 
     private int Shards => _configuration.Shards;
 
-    // No round starts during a SCAN round, because overlapping its random reads would leave replicas no time for other requests.
+    // A round of a SCAN command blocks new rounds, because its random reads are so expensive that concurrent rounds would leave
+    // the replicas no time for other requests.
     private bool IsAtCapacity => _awaitingPages.Count == MaxRoundsInFlight || _awaitingPages.Exists(r => r.Request.InLeafOrder);
 
     private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);
@@ -151,7 +153,7 @@ internal sealed class RangeReader(
             CompleteRound(get.Read, nowMs);
     }
 
-    /// <summary>Updates which members can serve pages.</summary>
+    /// <summary>Updates which members can serve range page requests.</summary>
     /// <param name="usable">The reachable voting members.</param>
     /// <param name="suspected">The members whose responses are overdue.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
@@ -180,7 +182,9 @@ internal sealed class RangeReader(
         }
     }
 
-    /// <summary>Retries overdue page requests, and ends the reads that are abandoned, late or without a quorum.</summary>
+    /// <summary>
+    /// Retries overdue page requests, and ends the reads that were canceled, have timed out or cannot reach a quorum.
+    /// </summary>
     /// <inheritdoc cref="OnPage" path="/param"/>
     public void OnTick(long nowMs, long wallMs)
     {
@@ -259,8 +263,8 @@ internal sealed class RangeReader(
 
     private OperationResult? GetRefusal(RangeRequest request, Requester client)
     {
-        // A bound that continues a read after the longest possible key is one byte longer than that key. Internal transaction
-        // keys may exceed the limit, and a read in hash bucket order can also continue after such a key.
+        // A bound may exceed the key size limit by one byte, so that a read can resume after a key of maximum length. A read in
+        // hash bucket order may also resume after an internal transaction key, which can be longer still.
         var length =
             request.ReadsReservedKeys || request.InLeafOrder
                 ? 0
@@ -298,7 +302,7 @@ internal sealed class RangeReader(
         StartRounds(nowMs);
     }
 
-    // Returns true if the pages of the current epoch cannot continue a read. The read has then ended or been passed on.
+    // Ends a read or hands it to CrossCellReader if this cell cannot continue it in the current epoch. Returns true if so.
     private bool TryDivert(RangeRead read)
     {
         var isIncomplete = read.CellRequest is null && !_hasAllKeys;
@@ -341,7 +345,7 @@ internal sealed class RangeReader(
         }
     }
 
-    // A paced round can take long, so bulk reads get only one of the rounds in flight.
+    // Dequeues the next read. At most one bulk read is in flight, because replicas throttle bulk reads, which makes them slow.
     private RangeRead? TakeNext() =>
         !_awaitingPages.Exists(r => r.Request.IsBulk) && _readyBulk.TryDequeue(out var bulk) ? bulk
         : _ready.TryDequeue(out var read) ? read

@@ -12,7 +12,10 @@ internal sealed class RangeScope
     /// <summary>The scope of a client that may read every key.</summary>
     public static readonly RangeScope Unrestricted = new([]);
 
-    /// <summary>The locks and the commit slots. The scope requires admin rights, because slot names are secret.</summary>
+    /// <summary>
+    /// The scope that covers the reserved keys for locks and transaction commit slots. Reading it requires admin rights, because
+    /// commit slot names are secret.
+    /// </summary>
     public static readonly RangeScope Reserved = FromIntervals([LockNames.GetInterval([]), TransactionKeys.Slots]);
 
     private readonly IReadOnlyList<byte[]> _prefixes;

@@ -16,12 +16,14 @@ internal static class ShardCoverage
                 .Where(claim => claim.Role != ShardRole.Absent),
         ];
 
-    /// <summary>Returns true if the listing of one cell contains every key of the cluster.</summary>
+    /// <summary>Returns true if this cell stores every key of the cluster, so that a range read needs no other cell.</summary>
     public static bool IsComplete(Configuration configuration, Rules rules) =>
         !configuration.Placement.HasOtherCells || FindGap(GetClaims(configuration), 0, configuration.Shards, rules) is null;
 
-    /// <summary>Returns the first shard that the claims do not cover, or null if they cover all given shards.</summary>
-    /// <param name="claims">The claims of all listings.</param>
+    /// <summary>
+    /// Returns the first shard in the given range that the cells' responses do not cover, or null if they cover all of them.
+    /// </summary>
+    /// <param name="claims">The shards that the responding cells reported holding.</param>
     /// <param name="start">The first shard to check.</param>
     /// <param name="end">The shard after the last one to check.</param>
     /// <param name="rules">The protocol rules.</param>

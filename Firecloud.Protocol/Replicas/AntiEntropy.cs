@@ -7,7 +7,8 @@
 // Messages may be delayed, duplicated or lost.
 //
 // A comparison also yields a sample from which the replica estimates how many records it lacks. If there are many, it runs a
-// repair pass, because reading a record in key order is some 30 times cheaper than reading it by leaf.
+// repair pass, which streams all records in key order. That is about 30 times cheaper per record than reading by Merkle tree
+// leaf.
 //
 // A record that is not known to be decided does not count towards a quorum. If its key is missing and it is not above the purge
 // watermark, it is rejected and reported to the shard owner, because copying it could restore a deleted value.
@@ -24,7 +25,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="MessageSize">The approximate maximum size of one response, in bytes.</param>
 internal sealed record AntiEntropyLimits(int PauseMs, int BusyPauseMs, int MessageSize)
 {
-    /// <summary>Gets the number of missing records below which no repair pass starts.</summary>
+    /// <summary>Gets the minimum number of missing records needed to start a full repair pass.</summary>
     public int MinRecordsForPass { get; init; } = 64;
 
     /// <summary>Gets how long records must stay missing to cause a repair pass, in milliseconds.</summary>
@@ -51,8 +52,8 @@ internal sealed class AntiEntropy(
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
 
-    // A hash tag can put many keys into each leaf. The pause after a comparison is repeated for each multiple of this many
-    // versions, so that comparisons take no larger share of the replicas' time than with small leaves.
+    // The pause after a comparison is multiplied by the number of compared versions divided by this value. This keeps the load
+    // constant when Merkle tree leaves are large, as happens if many keys share a hash tag.
     private const int VersionsPerPause = 1000;
 
     // A repair pass is cheaper than comparisons if one in this many records is missing, or if MaxRecordsForComparisons records
@@ -60,7 +61,7 @@ internal sealed class AntiEntropy(
     private const int RecordsPerMissingRecord = 64;
     private const int MaxRecordsForComparisons = 512;
 
-    // After a pass that has repaired little, the next one waits for this many times its duration.
+    // After a repair pass that copied few records, the next pass is delayed by this multiple of the pass's duration.
     private const int PassBackoffFactor = 4;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -83,10 +84,13 @@ internal sealed class AntiEntropy(
     private long _nextPassMs;
     private int _pauseFactor = 1;
 
-    /// <summary>Gets the limits of the stream of a repair pass.</summary>
+    /// <summary>Gets the size and timing limits for streaming records during a repair pass.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
 
-    /// <summary>Gets the running repair pass, or null. The caller sends its requests and passes it pages and purges.</summary>
+    /// <summary>
+    /// Gets the running repair pass, or null. The caller must send its requests, deliver the responses to it, and notify it of
+    /// purged keys.
+    /// </summary>
     public RepairPass? Pass { get; private set; }
 
     /// <inheritdoc/>
@@ -108,7 +112,7 @@ internal sealed class AntiEntropy(
 
     /// <summary>
     /// Gets the keys that were not copied because the remote record may predate a deletion whose tombstone was purged here. The
-    /// <see cref="RefreshScanner"/> takes them and reports them to their shard owners. An unknown size is 0.
+    /// <see cref="RefreshScanner"/> reports them to their shard owners. ValueBytes is 0 if the value's size is unknown.
     /// </summary>
     public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; } = [];
 
@@ -267,7 +271,7 @@ internal sealed class AntiEntropy(
             return;
         _differingShards[response.From] = response.DifferingShardCount;
         var leaves = response.Shards.SelectMany(FindDifferingLeaves).Take(MaxLeaves).ToArray();
-        // The response covers only the first leaves, which must be a fair sample of all.
+        // Shuffle the leaves, because the next response may cover only the first ones, and those must be an unbiased sample.
         random.Shuffle(leaves);
         if (leaves.Length == 0)
         {

@@ -66,7 +66,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     public void Add(Key key, Record record, RecordMetadata before = default)
     {
         if (PageKeys.Contains(key.Span))
-            return; // Every change of a tree also writes its root.
+            return; // Skip B-tree pages, because every change to a collection also writes its root key.
         // Skip the records that a shard move has merely copied, with two exceptions. A copied transaction lock is logged, because
         // its transaction may still commit, and the watcher's read waits for that outcome. The record that replaces a lock is
         // logged too, for watches that started after the lock was logged.
@@ -131,9 +131,9 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         }
     }
 
-    // Returns true if a record gives the key the state that it already had at this replica, as a lock, an unlock without a write
-    // and a delete of an absent key do. An unaccepted record of an earlier ballot does not count, because a watcher's read may
-    // have overlooked it, and it takes effect only when it is written again.
+    // Returns true if a record leaves the key's value unchanged at this replica, for example by only locking or unlocking the
+    // key. Returns false if the previous record was an unaccepted copy from an earlier ballot, because watchers may not have seen
+    // that copy, which takes effect only when it is rewritten.
     private static bool KeepsState(Record record, in RecordMetadata before) =>
         (!before.IsUnaccepted || before.Version.Ballot == record.Version.Ballot)
         && (
@@ -142,8 +142,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
                 : before.HasValue && before.Modified == record.Modified
         );
 
-    // A put is also chosen when a quorum accepts the delete that follows it. A watcher can therefore have read a value that no
-    // replica ever stored, and must learn of its deletion.
+    // Returns true if this replica may have missed a put before this delete. Committing the delete also commits that put, so a
+    // watcher may have read a value that no replica ever stored, and must be notified of its deletion.
     private static bool MayHaveSkippedWrite(Record record, in RecordMetadata before)
     {
         var stored = before.Version;

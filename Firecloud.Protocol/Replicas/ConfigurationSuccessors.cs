@@ -19,7 +19,10 @@ internal static class ConfigurationSuccessors
         return own.Cell == record.Configuration.Placement.Cell && !record.PredatesSuspensionOf(installed);
     }
 
-    /// <summary>Returns the record that an initial member installs before it votes, or null if it needs none.</summary>
+    /// <summary>
+    /// Returns the configuration record that suspends a newly bootstrapped cell if it replaces a lost cell, or null otherwise.
+    /// Each member installs the record before it votes.
+    /// </summary>
     public static ConfigurationRecord? AfterBootstrap(Configuration initial, ulong declaredClusterId, Rules rules) =>
         rules.Suspension.ReplacesLostCell(declaredClusterId)
             ? Suspend(new ConfigurationRecord(initial), PlacementStatus.Empty, declaredClusterId).WithEpoch(initial.Epoch + 1)

@@ -2,7 +2,9 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>The space that is available to a store. The memory limit of an in-memory store takes the place of a disk.</summary>
+/// <summary>
+/// The disk space that is available to a store. For an in-memory store, this is the space left under its memory limit.
+/// </summary>
 /// <param name="IsFull">
 /// True if there is no space for new values. Essential writes, such as promises and tombstones, are still possible.
 /// </param>

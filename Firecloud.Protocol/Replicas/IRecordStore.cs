@@ -31,7 +31,7 @@ internal interface IRecordStore
     /// <summary>Gets the number of stored keys, including tombstones.</summary>
     long Count { get; }
 
-    /// <summary>Gets the totals over the keys of users. The cost must not depend on the number of keys.</summary>
+    /// <summary>Gets aggregate statistics for all user keys. The cost must not depend on the number of keys.</summary>
     KeyTotals Totals { get; }
 
     /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
@@ -100,8 +100,8 @@ internal interface IRecordStore
     void RaisePurgeWatermark(int shard, RecordVersion version);
 
     /// <summary>
-    /// Replaces or removes a record for bulk work. Unlike <see cref="Replace"/>, it does not displace cached records and can
-    /// remove a value, which only a recovery and <see cref="ShardEraser"/> may do.
+    /// Replaces or removes a record without evicting other records from the cache. Unlike <see cref="Replace"/>, this method can
+    /// also remove a record that is not a tombstone. Only recovery and <see cref="ShardEraser"/> may do that.
     /// </summary>
     /// <inheritdoc cref="Replace" path="/param"/>
     void ReplaceUncached(int shard, Key key, in RecordMetadata before, in StoredRecord after);
@@ -142,7 +142,7 @@ internal interface IRecordStore
     /// <param name="maxCount">The maximum number of tombstones to return.</param>
     IReadOnlyList<(Key Key, RecordVersion Version)> GetTombstones(int shard, Key? after, int maxCount);
 
-    /// <summary>Returns the keys whose values have expired or whose locks are overdue at a time, oldest first.</summary>
+    /// <summary>Returns the keys whose values have expired or whose locks are overdue by the given time, oldest first.</summary>
     /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
     /// <param name="maxCount">The maximum number of keys to return.</param>
     /// <param name="after">The <see cref="Record.DueAt"/> time and the key after which the result starts, or null.</param>

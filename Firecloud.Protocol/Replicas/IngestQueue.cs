@@ -4,11 +4,14 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>An acknowledgement, together with the member of the source that receives it.</summary>
+/// <summary>
+/// An acknowledgement of the records copied by a shard move, addressed to the source cell member that sent them.
+/// </summary>
 internal sealed record IngestReply(Member To, IngestAck Ack);
 
 /// <summary>
-/// Stores the records that the source of a move sends in one epoch. See "Ingesting records" in docs/internals/cells.md.
+/// Queues and stores the records that the source cell sends during a shard move. Each instance serves one epoch. See "Ingesting
+/// records" in docs/internals/cells.md.
 /// </summary>
 /// <param name="store">The replica's record store.</param>
 /// <param name="configuration">The configuration of the epoch.</param>
@@ -18,14 +21,14 @@ internal sealed record IngestReply(Member To, IngestAck Ack);
 internal sealed class IngestQueue(IRecordStore store, Configuration configuration, int self, ReplicaOutbox afterSync, Rules rules)
     : IBulkTask
 {
-    /// <summary>The maximum number of queued messages, which exceeds the window of a sender.</summary>
+    /// <summary>The maximum number of queued messages. It is higher than the number that one sender can have in flight.</summary>
     public const int MaxLength = 32;
 
     private readonly Queue<(Ingest Ingest, Member Sender)> _queue = new();
 
     public bool HasWork => _queue.Count > 0;
 
-    /// <summary>Queues an Ingest, unless it is already queued or the queue is full.</summary>
+    /// <summary>Queues a batch of records from the source cell, unless it is already queued or the queue is full.</summary>
     /// <param name="ingest">The message.</param>
     /// <param name="sender">The authenticated address of the sender.</param>
     public void Add(Ingest ingest, Member sender)
@@ -34,7 +37,9 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
             _queue.Enqueue((ingest, sender));
     }
 
-    /// <summary>Stores the records of one Ingest if the cell imports all of them from the sender's cell.</summary>
+    /// <summary>
+    /// Stores the records of the next queued message, provided that all their shards are moving here from the sender's cell.
+    /// </summary>
     public void Step()
     {
         var (ingest, sender) = _queue.Dequeue();
@@ -57,7 +62,7 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
     private bool IsAllowed(Ingest ingest, Member sender)
     {
         var placement = configuration.Placement;
-        // The entries of other cells change without a new epoch in this cell.
+        // Use the latest stored cluster map, because its entries for other cells can change without a new epoch in this cell.
         var map = (store.Configuration?.Configuration ?? configuration).Placement.Map;
         return ingest.ClusterId == map.ClusterId
             && map.FindCell(sender) is { } source

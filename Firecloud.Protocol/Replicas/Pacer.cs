@@ -11,8 +11,8 @@ internal interface IBulkTask
 }
 
 /// <summary>
-/// Limits all bulk work of a replica to a share of the time while clients are active. A share of the time, unlike a rate in
-/// bytes, suits any machine and any record size without a setting.
+/// Limits a replica's bulk work, such as recovery and repair, to a fraction of its time while clients are active. Unlike a limit
+/// in bytes per second, this needs no tuning for the machine or the record size.
 /// </summary>
 /// <param name="nowMicros">A monotonic clock, in microseconds.</param>
 internal sealed class Pacer(Func<long> nowMicros)
@@ -21,14 +21,15 @@ internal sealed class Pacer(Func<long> nowMicros)
     public const double ShareUnderLoad = 0.1;
 
     /// <summary>
-    /// The request rate that counts as full load. Below it, the pauses shrink in proportion, so that a health check does not
-    /// slow down a recovery.
+    /// The client request rate that counts as full load. At lower rates, bulk work is throttled proportionally less, so that
+    /// light traffic such as health checks does not slow down a recovery.
     /// </summary>
     public const int FullLoadRequestsPerSecond = 100;
 
     private const double MicrosPerSecond = 1e6;
 
-    // Time that was not used carries over for one tick of the replica, because a waiting step may start only at a tick.
+    // The maximum unused time that bulk work can carry over. It is one replica tick, because a delayed step starts only on a
+    // tick.
     private const long MaxCreditMicros = 20_000;
 
     // The maximum time charged for one step. A longer step was probably interrupted by a process pause.
@@ -42,13 +43,13 @@ internal sealed class Pacer(Func<long> nowMicros)
     /// <summary>Gets the time until the next step may start, in microseconds, or 0 if it may start now.</summary>
     public long DelayMicros => Math.Max(0, _nextStepMicros - nowMicros());
 
-    /// <summary>Counts a message with the requests of clients.</summary>
+    /// <summary>Counts one batch of client requests towards the measured load.</summary>
     public void OnClientRequest() => _newRequests++;
 
-    /// <summary>Starts to measure a step. Disposing of the result charges the elapsed time.</summary>
+    /// <summary>Starts timing a step of bulk work. Disposing of the result records the elapsed time.</summary>
     public Measurement Measure() => new(this, nowMicros, nowMicros());
 
-    /// <summary>Charges the duration of bulk work that has just ended.</summary>
+    /// <summary>Records the duration of a completed step of bulk work, and delays the next step accordingly.</summary>
     public void Charge(long elapsedMicros)
     {
         var now = nowMicros();

@@ -25,10 +25,10 @@ internal static class RangePageServer
     private const int EntryOverheadBytes = 32;
     private const int KeyBatchSize = 32;
 
-    // The pages of streams and bulk reads are paced, so they may have this many times the bytes of another page.
+    // The page size multiplier for record streams and bulk reads. Their pages can be larger, because those reads are throttled.
     private const int BulkPageFactor = 3;
 
-    // The transport drops a message that exceeds the largest record by more than 2 MiB.
+    // The maximum page size. The transport drops any message that is more than 2 MiB larger than the maximum record size.
     private const int MaxPageBytes = 1 << 20;
 
     /// <summary>Returns the page size for bulk reads, given the page size for ordinary reads, in bytes.</summary>
@@ -66,7 +66,7 @@ internal static class RangePageServer
             hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
             if (hasMore)
                 break;
-            // Most pages are either very short or full, so the list grows in one step.
+            // Most pages are either very short or full, so once a page is no longer short, allocate the full capacity.
             if (entries.Count == ShortPageEntries)
                 entries.Capacity = maxRecords;
             entries.Add(
@@ -122,8 +122,8 @@ internal static class RangePageServer
         };
     }
 
-    // A version identifies its record, so the values are not hashed. The hash is cryptographic because clients choose the keys,
-    // and a collision would make a record appear to be decided.
+    // Hashes a page's entries. Values are omitted, because a version uniquely identifies its value. The hash is cryptographic,
+    // because clients choose the keys, and a collision would make replicas with different records appear to agree.
     private static UInt128 ComputeHash(List<PageEntry> entries)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
@@ -137,8 +137,8 @@ internal static class RangePageServer
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same
-    // Merkle tree leaf. The pages of collections are skipped, except for the first one of each leaf, which makes the seek count
-    // toward the record limit.
+    // Merkle tree leaf. Records that hold B-tree pages are skipped, but the first one in each Merkle tree leaf is returned, so
+    // that the cost of skipping counts toward the record limit.
     private static IEnumerable<(Key Key, StoredRecord Stored)> ReadLeaves(IRecordStore store, KeyInterval interval, int shards)
     {
         var (leaf, end) = LeafOrder.GetLeaves(interval, shards);

@@ -26,7 +26,9 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
     /// <inheritdoc cref="Record.Modified"/>
     public RecordVersion Modified { get; init; }
 
-    /// <summary>Gets the number of pages that are reachable from the value, which is 0 unless it is a root.</summary>
+    /// <summary>
+    /// Gets the number of pages in the B-tree whose root is this value, or 0 if the value is not a B-tree root.
+    /// </summary>
     public long TreePages { get; init; }
 
     public bool HasValue { get; init; }
@@ -41,7 +43,7 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
 
     public bool Exists => !Version.IsNone;
 
-    /// <summary>Returns the totals of a store after this record has replaced another one.</summary>
+    /// <summary>Returns the store's key statistics, adjusted for this record replacing the previous one.</summary>
     public KeyTotals UpdateTotals(in KeyTotals totals, Key key, in RecordMetadata before)
     {
         return ReservedKeys.Contains(key)

@@ -26,7 +26,8 @@ internal sealed class Recovery : IBulkTask
 {
     private const long RetryIntervalMs = 400;
 
-    // A member is unresponsive after this many requests in a row. A time limit would also expire if this process were paused.
+    // A member counts as unresponsive after this many consecutive requests without a response. Requests are counted instead of
+    // time, because a timeout would also expire during a local process pause.
     private const int MaxRequestsWithoutResponse = 5;
 
     private readonly Configuration _configuration;
@@ -45,8 +46,8 @@ internal sealed class Recovery : IBulkTask
     private readonly int[] _requestsWithoutResponse;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private StreamJoin _join;
-    private MemberSet _pageSenders; // The members that have contributed to the stream.
-    private MemberSet _watermarkSenders; // The members that have responded after the end of the stream.
+    private MemberSet _pageSenders; // The members that have sent pages of records during this recovery.
+    private MemberSet _watermarkSenders; // The members that sent their purge watermarks after all records were copied.
     private MemberSet _abandoned; // The members that were unresponsive when the operator last forced the recovery.
     private ulong _nonce;
     private long _nowMs;
@@ -161,7 +162,7 @@ internal sealed class Recovery : IBulkTask
     {
         if (IsDone || Incarnation == 0 || page.From == _self)
             return;
-        // The crash vector of a late page does no harm, because incarnation numbers only increase.
+        // Merging the crash vector is safe even if the page is stale, because incarnation numbers only increase.
         ObserveCrashVector(page.From, page.CrashVector);
         if (_sourceIncarnations[page.From] == page.CrashVector[page.From] && IsAfterRegistration(page))
         {
@@ -171,10 +172,10 @@ internal sealed class Recovery : IBulkTask
         Advance();
     }
 
-    /// <summary>Stores the next run of the stream.</summary>
+    /// <summary>Stores the next batch of records streamed from the other members.</summary>
     /// <remarks>
-    /// Any other record in the interval is removed, even a newer one. It stems from an abandoned stream, and may since have been
-    /// deleted and purged.
+    /// Any other local record in the batch's key interval is removed, even a newer one. Such a record was left by an abandoned
+    /// recovery stream, and the cluster may since have deleted and purged it.
     /// </remarks>
     public void Step()
     {
@@ -300,15 +301,16 @@ internal sealed class Recovery : IBulkTask
             Finish();
     }
 
-    // A forced recovery waits for a member that pauses during the stream, because the operator has counted on its data.
+    // Returns true if the members form a quorum. A forced recovery can instead use all responding members, but still waits for
+    // any that stalled while sending records, because the operator expected their data to be recovered.
     private bool AreSourcesSufficient(MemberSet members) =>
         _rules.Quorums.IsQuorum(_configuration.Votes, members)
         || (IsForced && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
 
     private void Finish()
     {
-        // An abandoned member may know a later incarnation from an interrupted recovery, which would invalidate every vote of
-        // this replica. The epochs that a forced recovery skips provide a higher number that no other recovery uses.
+        // A member that a forced recovery left out may know a higher incarnation of this replica, which would invalidate all of
+        // the replica's votes. Derive a still higher, unused incarnation from the epoch numbers that a forced recovery skips.
         if (IsForced)
             Incarnation = CrashVector.NextIncarnation(Incarnation, _configuration.Epoch + Epochs.ForcedRecoveryJump - 1);
         _store.CrashVector = _store.CrashVector.Merge(_knownCrashVector).WithIncarnation(_self, Incarnation);

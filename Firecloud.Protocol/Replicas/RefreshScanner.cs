@@ -22,10 +22,12 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// </summary>
     public const int GraceMs = 1000;
 
-    /// <summary>The total size of the keys at which a batch ends, because it must fit into one message.</summary>
+    /// <summary>The limit on the total key size per batch, which ensures that a batch fits into one message.</summary>
     public const int MaxKeyBytes = 96 << 10;
 
-    /// <summary>The total size of the values at which a batch ends, because the owner reads them from a quorum.</summary>
+    /// <summary>
+    /// The limit on the total value size per batch, because the shard owner must read the values from a quorum.
+    /// </summary>
     public const int MaxValueBytes = 1 << 20;
 
     /// <summary>The delay after a scan has reached its end, or after a batch that has changed nothing.</summary>
@@ -52,10 +54,13 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     private long _nowMs;
     private long _wallMs;
 
-    /// <summary>Gets or sets the queue <see cref="AntiEntropy.TooOldKeys"/> of the current epoch.</summary>
+    /// <summary>
+    /// Gets or sets the keys that anti-entropy could not copy in the current epoch, and that their shard owners must rewrite. See
+    /// <see cref="AntiEntropy.TooOldKeys"/>.
+    /// </summary>
     public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; set; } = [];
 
-    /// <summary>Returns the time for which the oldest due record has waited beyond the grace period.</summary>
+    /// <summary>Returns how long the oldest expired value or overdue lock has been waiting, excluding the grace period.</summary>
     public static long GetLagMs(IRecordStore store, long wallMs) =>
         store.GetDueKeys(wallMs - GraceMs, 1) is [var oldest] ? wallMs - GraceMs - oldest.At : 0;
 
@@ -117,7 +122,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         foreach (var owned in keys.GroupBy(GetOwner))
             Send(owned.Key, [.. owned]);
         if (keys.Count == 0 && scan is { HasMore: true, Kind: RefreshScan.NewlyDue })
-            Send(self, []); // The response continues the scan after the waiting requests have been served.
+            Send(self, []); // An empty batch yields to queued requests, and its response resumes the scan.
         else if (keys.Count == 0)
             Rest(scan);
 
@@ -233,7 +238,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     {
         public RefreshScan Kind => kind;
 
-        // The due time and the key of the last row that the scan has examined. The time is 0 for a tombstone.
+        // The due time and key of the last record that the scan examined. The time is 0 for a tombstone.
         public (long At, Key Key)? Position { get; set; }
 
         public bool HasMore { get; set; }

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Streams all records of a quorum and finds those that a voting replica lacks.</summary>
+/// <summary>Streams all records from a quorum to find those that the local replica lacks.</summary>
 /// <param name="join">The stream, paired with the local records.</param>
 /// <param name="rules">The protocol rules.</param>
 internal sealed class RepairPass(StreamJoin join, Rules rules)
@@ -23,7 +23,9 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
 
     public bool IsDone => join.IsDone;
 
-    /// <summary>Notes that the replica has purged a key, whose earlier value may still be in a page.</summary>
+    /// <summary>
+    /// Records that the replica has purged a key, so that an in-flight page of records cannot restore the deleted value.
+    /// </summary>
     public void OnPurged(Key key)
     {
         _purged.Enqueue((key, Stream.StartedRounds));
@@ -33,8 +35,8 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
     }
 
     /// <summary>
-    /// Returns the next records that the replica should store. Only those that it may store as accepted, regardless of its purge
-    /// watermark, are marked as decided.
+    /// Returns the next records that the replica should store. IsDecided is set only if the replica may store the record as
+    /// accepted without checking the purge watermark.
     /// </summary>
     public IEnumerable<(StreamedRecord Remote, StoredRecord Local)> Next()
     {

@@ -18,7 +18,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
-    // Bulk work waits for a slow disk after this many steps, which bounds the memory for unsynced changes.
+    // The maximum number of bulk work steps between disk syncs, which bounds the memory used by unsynced changes.
     private const int MaxBulkStepsPerSync = 4;
 
     private readonly int _self;
@@ -114,7 +114,7 @@ internal sealed class Replica
     public bool HasDueBulkStep =>
         FindBulkTask(out _) is not null && _bulkStepsDuringSync < MaxBulkStepsPerSync && Pacer.DelayMicros == 0;
 
-    /// <summary>Gets the pacer of all bulk work on this replica's store.</summary>
+    /// <summary>Gets the throttle for this replica's bulk work, such as recovery and repair.</summary>
     public Pacer Pacer { get; }
 
     /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
@@ -241,7 +241,8 @@ internal sealed class Replica
         (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
 
     /// <summary>
-    /// Handles a backup's request. The response bypasses <see cref="Flush"/>, which returns nothing during a pause.
+    /// Handles a backup's snapshot request. The response is sent directly, because <see cref="Flush"/> returns nothing while the
+    /// replica is paused for a snapshot.
     /// </summary>
     public void OnSnapshotRequest(SnapshotRequest request, long nowMs, long wallMs, Action<SnapshotResponse> respond)
     {
@@ -263,7 +264,8 @@ internal sealed class Replica
         var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
         if (request.Reader is PageReader.Replica or PageReader.Reconfigurator)
         {
-            // A stream also relies on the absence of a key, so its page must wait for the sync of any purge.
+            // A page for a record stream must wait until any purges are synced, because its reader also acts on which keys are
+            // absent.
             var receiver = request.Reader == PageReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
             _afterSync.Add(receiver, request.From, page);
             return;
@@ -442,12 +444,13 @@ internal sealed class Replica
         StartErasing();
     }
 
-    // Starts to erase the stale records of moved shards. An incoming shard normally has none, so voting is not delayed.
+    // Starts erasing the stale records left by shard moves. Only stale records in a shard that has moved to this cell delay
+    // voting, and there are normally none.
     private void StartErasing()
     {
         var cell = _configuration.Placement;
         _eraser = _store.Identity.IsComplete && cell.HasOtherCells ? new(_store, cell, _rules) : null;
-        _hasRunBulkStep |= _eraser is not null; // The eraser may have raised purge watermarks.
+        _hasRunBulkStep |= _eraser is not null; // Ensure a sync, because the eraser may have raised purge watermarks.
     }
 
     private void StartRecovery()

@@ -11,10 +11,14 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="AntiEntropy">The limits for anti-entropy with the other members.</param>
 internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
-    /// <summary>Gets the number of keys in a batch of the <see cref="RefreshScanner"/>. Clients wait behind a batch.</summary>
+    /// <summary>
+    /// Gets the base number of keys per <see cref="RefreshScanner"/> batch. Larger batches delay client requests for longer.
+    /// </summary>
     public int KeysPerRefresh { get; init; } = 256;
 
-    /// <summary>Gets the time after which a replica reports a due key that another member owns, in milliseconds.</summary>
+    /// <summary>
+    /// Gets the delay before a replica reports an expired value or overdue lock to a remote shard owner, in milliseconds.
+    /// </summary>
     public int RemoteReportDelayMs { get; init; } = 5000;
 
     /// <summary>Gets the time for which owners keep a tombstone that every member has accepted, in milliseconds.</summary>
@@ -26,7 +30,7 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
     /// </summary>
     public int MaxRemoteReadBytes { get; init; } = 4096;
 
-    /// <summary>Gets the limits of the streams of recovery and anti-entropy.</summary>
+    /// <summary>Gets the size and timing limits for streaming records during recovery and anti-entropy.</summary>
     public StreamLimits Stream { get; init; } = new();
 
     /// <summary>Gets the size limits of the change log and of its responses.</summary>
@@ -82,7 +86,10 @@ internal enum ReplicaReceiver : byte
     /// <summary>The component that runs a member's re-replication.</summary>
     Reconfigurator,
 
-    /// <summary>The re-replication of another cell. The message is an <see cref="IngestReply"/>, which has the address.</summary>
+    /// <summary>
+    /// The component in another cell that sends the records of a moving shard. The message is an <see cref="IngestReply"/>, which
+    /// contains the destination address.
+    /// </summary>
     OtherCell,
 }
 

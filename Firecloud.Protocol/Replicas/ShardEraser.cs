@@ -1,16 +1,16 @@
 // Removes the records of the shards that have moved to another cell (see "Erasing" in docs/internals/cells.md).
 //
-// A replica can miss the departure of a shard and learn only of its return. Its old records could then restore deleted values, so
-// the replica does not vote until they are gone. The purge watermark of the shard is raised last, and thereby records durably
-// that this work is complete.
+// A replica may not notice that a shard moved away until the shard moves back. Its old records could then restore deleted values,
+// so the replica does not vote until they are erased. The shard's purge watermark is raised last, as a durable marker that the
+// erasure is complete.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>
-/// Erases the obsolete records of one epoch. One pass in key order covers the shards that have arrived, and a second pass covers
-/// those that have departed. Empty shards need no pass.
+/// Erases the records that shard moves have made obsolete. It scans the store once for the shards that have moved to this cell,
+/// and once for those that have moved away. A scan is skipped if its shards are empty.
 /// </summary>
 internal sealed class ShardEraser : IBulkTask
 {
@@ -38,12 +38,15 @@ internal sealed class ShardEraser : IBulkTask
             FinishPass(_arrived);
     }
 
-    /// <summary>Gets a value indicating whether a stored shard may still contain records from before its arrival.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the replica must not vote yet, because a shard that has moved to this cell may still
+    /// contain stale records from before the move.
+    /// </summary>
     public bool BlocksVoting => _arrived.Count > 0;
 
     public bool HasWork => BlocksVoting || _departed.Count > 0;
 
-    /// <summary>Gets the number of records in the shards whose pass has not finished.</summary>
+    /// <summary>Gets the number of records in the shards that are still waiting to be cleaned up.</summary>
     public long RecordsToErase => _arrived.Sum(_store.GetCount) + _departed.Sum(_store.GetCount);
 
     public void Step()

@@ -11,7 +11,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     /// <summary>The longest time for which one request can pause a replica, in milliseconds.</summary>
     public const int MaxPauseMs = 2000;
 
-    /// <summary>The time for which a snapshot is kept after its latest Resume, in milliseconds.</summary>
+    /// <summary>How long a snapshot is kept after the last Resume request renewed it, in milliseconds.</summary>
     public const int LifetimeMs = 120_000;
 
     private const int MaxSnapshots = 16;

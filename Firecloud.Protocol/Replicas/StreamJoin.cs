@@ -7,14 +7,14 @@ namespace Firecloud.Protocol.Replicas;
 /// Pairs the records of a stream with the local records of the same keys. It reads the store sequentially, which costs a small
 /// fraction of one lookup per key.
 /// </summary>
-/// <param name="stream">The stream whose runs are consumed.</param>
+/// <param name="stream">The stream of records from a quorum.</param>
 /// <param name="store">The replica's record store.</param>
 /// <param name="limits">The limits of the stream.</param>
 internal sealed class StreamJoin(RecordStream stream, IRecordStore store, StreamLimits limits)
 {
     private const int MaxLocalBytesPerStep = 1 << 20;
 
-    // The part of a run that remains if the store has many more records in its interval.
+    // The unprocessed rest of a streamed batch. A batch takes several calls if its key interval has many more local records.
     private StreamRun? _unfinished;
 
     public RecordStream Stream => stream;
@@ -26,7 +26,9 @@ internal sealed class StreamJoin(RecordStream stream, IRecordStore store, Stream
     /// <summary>Gets the <see cref="StreamRun.Round"/> of the records that <see cref="Next"/> has last returned.</summary>
     public long Round { get; private set; }
 
-    /// <summary>Returns the next keys in order. A side that lacks a key has <see cref="Record.None"/>.</summary>
+    /// <summary>
+    /// Returns the next pairs of remote and local records in key order. A missing record is <see cref="Record.None"/>.
+    /// </summary>
     public List<(StreamedRecord Remote, StoredRecord Local)> Next()
     {
         var run = _unfinished;

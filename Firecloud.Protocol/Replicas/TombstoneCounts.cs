@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>
-/// Counts the tombstones of a store, and how many of them remain from before the last <see cref="Mark"/>. Owners normally purge
-/// their tombstones without help, and these counts show that without reading the store.
+/// Counts a store's tombstones, and how many of them remain from before the last <see cref="Mark"/>. The counts let a replica
+/// detect tombstones that shard owners have failed to purge, without scanning the store.
 /// </summary>
 /// <param name="shards">The number of shards.</param>
 internal sealed class TombstoneCounts(int shards)
@@ -16,7 +16,10 @@ internal sealed class TombstoneCounts(int shards)
 
     public long Total { get; private set; }
 
-    /// <summary>Marks the current tombstones, and any that arrive later with a version below theirs.</summary>
+    /// <summary>
+    /// Marks all current tombstones as old. A tombstone that is stored later also counts as marked if its version is not above
+    /// the highest marked version in its shard.
+    /// </summary>
     public void Mark() => _all.CopyTo(_marked, 0);
 
     public bool HasMarked(int shard) => _marked[shard].Count > 0;

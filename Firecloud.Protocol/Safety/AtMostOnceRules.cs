@@ -71,8 +71,8 @@ internal class AtMostOnceRules
     /// tests cover this rule with the mutant RetryIgnoresDedupWatermark.
     /// </summary>
     /// <remarks>
-    /// A fence changes nothing if it executes twice, and must be stored to supersede a partial write. Mutation tests cover this
-    /// exception with the mutant SkipFenceAfterEviction.
+    /// Fence operations are exempt, because they are idempotent and must be stored to supersede a partially replicated write.
+    /// Mutation tests cover this exception with the mutant SkipFenceAfterEviction.
     /// </remarks>
     public virtual bool MayHaveBeenEvicted(Record latest, Request request) =>
         latest.DedupWatermark > request.Floor
@@ -80,8 +80,8 @@ internal class AtMostOnceRules
         && !request.Operation.IsFence;
 
     /// <summary>
-    /// Returns true if no coordinator can execute an attempt of a write, so that the gateway may start the write again as a new
-    /// request. This follows from <see cref="IsFirstAttempt"/>, because no coordinator holds the empty ballot.
+    /// Returns true if a write attempt can never execute, so that the gateway may resubmit the write as a new request. This holds
+    /// for a first attempt that specifies the empty ballot, which no coordinator holds. See <see cref="IsFirstAttempt"/>.
     /// </summary>
     public virtual bool CannotExecute(int attempt, Ballot firstAttemptBallot) => attempt == 1 && firstAttemptBallot.IsNone;
 

@@ -74,16 +74,17 @@ internal class MoveRules
         role is ShardRole.Exporting or ShardRole.Absent && !record.IsTombstone;
 
     /// <summary>
-    /// Returns true if the source cell may copy a record in bulk with an Ingest. The record must be committed, because all copies
-    /// of a key get the same version. The target fetches records with a lock or a lease individually, so that the lock appears in
-    /// its change logs and the lease is timed from that fetch. Mutation tests cover this rule with the mutant IngestUndecided.
+    /// Returns true if the source cell may copy a record to the target cell in bulk. The record must be committed, because all
+    /// copies of a key get the same version. Records with a lock or a lease are excluded. The target fetches those individually,
+    /// so that the lock appears in its change logs and the lease is timed from that fetch. Mutation tests cover this rule with
+    /// the mutant IngestUndecided.
     /// </summary>
     public virtual bool CanIngest(Record record, bool isDecided) =>
         isDecided && record is { Value: not null, Lock: null, LeaseMs: 0 };
 
     /// <summary>
-    /// Returns true if a replica may respond to an Ingest. After the import, the record could undo a delete whose tombstone has
-    /// been purged. Mutation tests cover this rule with the mutant IngestAfterSettle.
+    /// Returns true if a replica may accept records that the source cell copies in bulk. Once the import has ended, a late copy
+    /// could undo a delete whose tombstone has been purged. Mutation tests cover this rule with the mutant IngestAfterSettle.
     /// </summary>
     public virtual bool AcceptsIngest(Placement placement, int shard, uint moveEpoch) =>
         !placement.IsSuspended
@@ -91,9 +92,9 @@ internal class MoveRules
         && placement.Map.Shards[shard].Epoch == moveEpoch;
 
     /// <summary>
-    /// Returns the record that the target stores for an ingested one. It keeps the deduplication list and the version that
-    /// clients see. Its own version is above the arrival watermark and below the ballot of every owner. Mutation tests cover this
-    /// rule with the mutant IngestDropsDedupList.
+    /// Converts a record that the source cell copied in bulk into the record that the target cell stores. The deduplication list
+    /// and the client-visible version are kept. The internal version is above the shard's initial purge watermark and below every
+    /// owner's ballot. Mutation tests cover this rule with the mutant IngestDropsDedupList.
     /// </summary>
     public virtual Record AdoptIngested(Record record, uint moveEpoch) =>
         record.WithVersion(new RecordVersion(new Ballot(moveEpoch, 0, 0, 0), 1));
@@ -106,8 +107,8 @@ internal class MoveRules
     public virtual bool StoresIngested(RecordVersion stored, RecordVersion ingested) => stored.IsNone || stored == ingested;
 
     /// <summary>
-    /// Returns true if the members that have synced an Ingest in one epoch form a quorum, so that the source may erase its
-    /// records. Mutation tests cover this rule with the mutant IngestAtMinority.
+    /// Returns true if a quorum of the target cell has synced a batch of copied records within one epoch, so that the source cell
+    /// may erase those records. Mutation tests cover this rule with the mutant IngestAtMinority.
     /// </summary>
     public virtual bool IsIngested(Votes votes, MemberSet counted) => votes.IsQuorum(counted);
 }

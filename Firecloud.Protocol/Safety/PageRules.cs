@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Safety;
 
-/// <summary>The safety rules for the pages of trees. See docs/internals/collections.md.</summary>
+/// <summary>The safety rules for garbage-collecting the B-tree pages of collections. See docs/internals/collections.md.</summary>
 internal class PageRules
 {
     /// <summary>

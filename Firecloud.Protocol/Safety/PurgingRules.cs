@@ -22,9 +22,9 @@ internal class PurgingRules
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
-    /// Returns true if a repair pass may store a decided value regardless of the purge watermark. A purge needs the Accept of
-    /// every member, so no quorum can report a value that was purged before the round began. Mutation tests cover this rule with
-    /// the mutant RepairAfterPurge.
+    /// Returns true if a repair pass may store a value that a quorum has accepted, regardless of the purge watermark. Only a
+    /// purge during the read makes this unsafe, because an earlier purge means that every member had already replaced the value
+    /// with a tombstone. Mutation tests cover this rule with the mutant RepairAfterPurge.
     /// </summary>
     public virtual bool MayStoreDecided(bool wasPurgedDuringRound) => !wasPurgedDuringRound;
 

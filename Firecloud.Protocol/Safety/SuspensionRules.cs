@@ -20,8 +20,9 @@ internal class SuspensionRules
         declaredClusterId != 0 || placement.OtherCells.Any();
 
     /// <summary>
-    /// Returns an epoch above all epochs in which a cell can have assigned versions, given the maps of all other cells. Mutation
-    /// tests cover this rule with the mutant ResumeInNextEpoch.
+    /// Returns the epoch in which a cell resumes after losing its state. Based on the other cells' cluster maps, it is higher
+    /// than any epoch in which the cell may have assigned versions. Mutation tests cover this rule with the mutant
+    /// ResumeInNextEpoch.
     /// </summary>
     public virtual uint GetResumeEpoch(uint current, ClusterMap map) =>
         map.Shards.Select(shard => shard.LastEpoch)

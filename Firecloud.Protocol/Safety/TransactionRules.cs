@@ -6,7 +6,8 @@ namespace Firecloud.Protocol.Safety;
 internal class TransactionRules
 {
     /// <summary>
-    /// Returns true if a key has not been written since a read version. An absent key may have been written and purged. Mutation
+    /// Returns true if a key has not been written since the version that the transaction read. For an absent key, the
+    /// deduplication watermark is checked, because the key may have been written, deleted and purged in the meantime. Mutation
     /// tests cover this rule with the mutants AbsentIsAbsent, CheckIgnoresPurgeWatermark and CheckModified.
     /// </summary>
     public virtual bool PassesCheck(Record latest, RecordVersion readVersion) =>
@@ -67,8 +68,8 @@ internal class TransactionRules
     public virtual Operation CreateSlotDeletion(RecordVersion version) => Operation.CompareAndSet(version, null);
 
     /// <summary>
-    /// Returns the ID of a restored tree. It must be new, because the garbage collector may be about to delete the pages of any
-    /// earlier tree. Mutation tests cover this rule with the mutant RestoreKeepsTreeId.
+    /// Returns the ID for a B-tree that is restored from a backup. The ID must be new, because the garbage collector may be about
+    /// to delete the pages stored under any earlier ID. Mutation tests cover this rule with the mutant RestoreKeepsTreeId.
     /// </summary>
     public virtual UInt128 GetRestoredTreeId(UInt128 random) => random | 1;
 
@@ -79,8 +80,8 @@ internal class TransactionRules
     public virtual bool IsStillRegistered((Guid Id, int Attempt) found, (Guid Id, int Attempt) added) => found == added;
 
     /// <summary>
-    /// Returns the name of a new commit slot in the shard of a key, so that a transaction needs no other cell than those of its
-    /// keys. Mutation tests cover this rule with the mutant SlotInRandomCell.
+    /// Returns a name for a new commit slot that hashes to the same shard as the given key, so that a transaction depends only on
+    /// the cells that hold its keys. Mutation tests cover this rule with the mutant SlotInRandomCell.
     /// </summary>
     public virtual UInt128 GetSlotName(Key key, UInt128 random) => ((UInt128)key.ShardHash << 96) | (random << 32 >> 32);
 }

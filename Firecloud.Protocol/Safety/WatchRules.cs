@@ -27,8 +27,9 @@ internal class WatchRules
     public virtual bool IsSameLog(ulong remote, ulong local) => remote == local;
 
     /// <summary>
-    /// Returns true if a watch may report a cell's change of a key. Only one cell reports a key between two full reads, because
-    /// the responses of two cells are not ordered. Mutation tests cover this rule with the mutant ReportFromBothCells.
+    /// Returns true if a watch may report a key change received from a cell. The cell must serve the key now and must have served
+    /// it when the watch last read all its keys, because changes from different cells are not ordered. Mutation tests cover this
+    /// rule with the mutant ReportFromBothCells.
     /// </summary>
     public virtual bool MayReport(bool servedAtFullRead, bool servesNow) => servedAtFullRead && servesNow;
 }

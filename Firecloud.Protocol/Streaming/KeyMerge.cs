@@ -4,7 +4,9 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Streaming;
 
-/// <summary>Applies the quorum read rule to the entries that the members' pages contain for one key.</summary>
+/// <summary>
+/// Merges the entries that several replicas returned for one key, and determines whether a quorum has accepted the newest one.
+/// </summary>
 /// <remarks>
 /// A key is decided if the pages show that a quorum has accepted its newest version. That version is chosen, and no write that
 /// completed before the round can be newer, because any two quorums intersect. Any other key is undecided, for example because a

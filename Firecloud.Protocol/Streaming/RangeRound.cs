@@ -28,15 +28,17 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     public MemberSet Selected { get; set; }
 
     /// <summary>
-    /// Gets or sets the additional members whose pages the round waits for until <see cref="RetryAtMs"/>, because the first pages
-    /// left many keys undecided.
+    /// Gets or sets the additional members that were queried because the first responses showed no quorum for many keys. The
+    /// round waits for them until <see cref="RetryAtMs"/>.
     /// </summary>
     public MemberSet Consulted { get; set; }
 
     /// <summary>Gets the members that have returned a valid page.</summary>
     public MemberSet Responded => _tally.Responded;
 
-    /// <summary>Gets the members whose pages count. A page does not count if its sender has since lost its state.</summary>
+    /// <summary>
+    /// Gets the members whose responses count towards a quorum, which excludes any that have since lost their state.
+    /// </summary>
     public MemberSet Counted { get; private set; }
 
     public bool HasQuorum => rules.Quorums.IsQuorum(configuration.Votes, Counted);
@@ -54,7 +56,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     public RangePage[] GetCountedPages() => [.. Counted.Select(member => _pages[member]!)];
 
-    /// <summary>Returns the counted members whose pages share one list of entries.</summary>
+    /// <summary>Returns the members that reported the given list of entries and count towards a quorum.</summary>
     public MemberSet GetSendersOf(IReadOnlyList<PageEntry>? entries)
     {
         var senders = MemberSet.Empty;
@@ -123,7 +125,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         return (keys, last);
     }
 
-    // The merge ends with the shortest page, because fewer members than a quorum have reported on the later keys.
+    // The merge stops at the page that ends first, because later keys may not have been reported by a full quorum.
     private bool EndsEarlier(Key end, Key? last) => last is not { } other || Precedes(end, other);
 
     private PageEntry? GetFirst(Cursor[] cursors)

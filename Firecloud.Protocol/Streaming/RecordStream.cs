@@ -1,9 +1,9 @@
 // Reads all records of a cell from a quorum, in key order (see streaming in docs/internals/protocol.md). Recovery, anti-entropy
 // and re-replication consume the result.
 //
-// Each round reads a lead page from one member, and sends the interval and the hash of that page to the rest of a quorum. A
-// member that has the same records only confirms the hash, so most records cross the network at most once. The members keep no
-// state, and pages may be delayed, duplicated or lost.
+// Each round first reads a page of records from one member (the lead page), and sends its key interval and hash to the rest of a
+// quorum. A member that has the same records only confirms the hash, so most records cross the network at most once. The members
+// keep no state, and pages may be delayed, duplicated or lost.
 using System.Diagnostics.CodeAnalysis;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -12,12 +12,14 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Streaming;
 
 /// <summary>The size and timing limits of a <see cref="RecordStream"/>.</summary>
-/// <param name="PageRecords">The maximum number of records that a member examines for a lead page.</param>
+/// <param name="PageRecords">The maximum number of records that a member examines for the first page of a round.</param>
 /// <param name="RetryMs">The time after which a request is first repeated, in milliseconds.</param>
-/// <param name="TurnMs">The time after which the stream may change its direction, in milliseconds.</param>
+/// <param name="TurnMs">
+/// The time after which the stream may switch between ascending and descending key order, in milliseconds.
+/// </param>
 internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500, int TurnMs = 10_000);
 
-/// <summary>One pass over all records of a quorum.</summary>
+/// <summary>Reads all records of a cell from a quorum of replicas, one key interval per round.</summary>
 /// <param name="configuration">The configuration. Pages of other epochs are ignored.</param>
 /// <param name="self">The index of the local member.</param>
 /// <param name="reader">The component that receives the pages.</param>
@@ -47,14 +49,14 @@ internal sealed class RecordStream(
     // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
     private const double MaxEstimatedProgress = 0.99;
 
-    private readonly Queue<Round> _rounds = new(); // The rounds that have their lead page, oldest first.
-    private RangeRound? _leadRead; // The request for the next lead page.
-    private KeyInterval? _unread = KeyInterval.All; // The keys that no lead page covers.
+    private readonly Queue<Round> _rounds = new(); // The rounds that have received their first page, oldest first.
+    private RangeRound? _leadRead; // The request for the next round's first page, which sets that round's key interval.
+    private KeyInterval? _unread = KeyInterval.All; // The key interval that no round has covered yet.
     private MemberSet _members;
     private MemberSet _late; // The members that have sent no page since a request to them timed out.
-    private MemberSet _agreeing; // The first quorum with identical pages in the latest round that had one.
-    private int? _lead; // The member that is asked for the lead pages, or null for the local member.
-    private int? _slowLead; // The member that was most recently slow to send a lead page.
+    private MemberSet _agreeing; // The most recent quorum whose members returned identical pages.
+    private int? _lead; // The member that supplies the first page of each round, or null for the local member.
+    private int? _slowLead; // The member that was most recently slow to supply a round's first page.
     private ulong _nonce = (ulong)random.NextInt64();
     private long _examinedRecords;
     private long _totalRecords;
@@ -73,19 +75,22 @@ internal sealed class RecordStream(
     /// <summary>Gets the requests that the caller must send to the members' replicas. The caller clears the list.</summary>
     public List<(int Member, RangePageRequest Request)> Requests { get; } = [];
 
-    /// <summary>Gets or sets a value indicating whether the local page is likely to match, and therefore worth reading.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether a round may read its first page from the local replica. This is worthwhile only if
+    /// the local records are likely to match those of the other members.
+    /// </summary>
     public bool MayLeadLocally { get; set; } = true;
 
     public long StartedRounds { get; private set; }
 
-    /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a run.</summary>
-    /// <remarks>A round waits for all members that respond in time if their pages could decide more records.</remarks>
+    /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a batch of records.</summary>
+    /// <remarks>If some records lack a quorum, a round waits for the remaining members unless they time out.</remarks>
     public bool HasRun =>
         _rounds.TryPeek(out var round)
         && IsSufficient(round.Pages.Counted)
         && (GetAwaitedMembers(round) - _late - round.Pages.Responded).IsEmpty;
 
-    /// <summary>Gets a value indicating whether the last run has been taken.</summary>
+    /// <summary>Gets a value indicating whether all records of the stream have been consumed.</summary>
     public bool IsDone => _unread is null && _rounds.Count == 0;
 
     /// <summary>Gets the estimated fraction of the pass that is complete, from 0 to 1. It never decreases.</summary>
@@ -113,7 +118,9 @@ internal sealed class RecordStream(
         SendRequests();
     }
 
-    /// <summary>Takes the next run if its round is complete. This can add <see cref="Requests"/>.</summary>
+    /// <summary>
+    /// Takes the next batch of records if its round is complete. The call may add entries to <see cref="Requests"/>.
+    /// </summary>
     public bool TryTake([NotNullWhen(true)] out StreamRun? run)
     {
         run = null;
@@ -133,12 +140,13 @@ internal sealed class RecordStream(
         };
         if (last is not null)
         {
-            // This round ended early, because a member has many more records than the lead page. Discard the later rounds, which
-            // would leave a gap.
+            // This round covered only part of its key interval, because one member had too many records for a single page.
+            // Discard the later rounds, which would leave a gap.
             _rounds.Clear();
             (_leadRead, _unread) = (null, unread.After(interval, isReverse));
         }
-        // The member with the most records leads, so that the other pages cover its interval. A local page needs no transfer.
+        // Start later rounds at the member with the most records, so that the other members can cover the same interval in one
+        // page. On a tie, prefer the local member, which saves a network transfer.
         var longest = pages.MaxBy(p =>
             (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From != _slowLead, p.From == _lead)
         );
@@ -179,8 +187,8 @@ internal sealed class RecordStream(
 
     private bool IsSlow(RangeRound round) => _nowMs - round.StartedMs > SlowPageFraction * limits.RetryMs;
 
-    // Even after a quorum has returned identical pages, the round waits for the local page if it was requested. That page shows
-    // whether later lead pages can be read locally.
+    // Even after a quorum has returned identical pages, the round waits for the local replica's page if it was requested. That
+    // page shows whether later rounds can read their records locally.
     private MemberSet GetAwaitedMembers(Round round) =>
         HasAgreed(round) ? GetAskedMembers(round) & MemberSet.Empty.With(self) : _members;
 
@@ -238,7 +246,7 @@ internal sealed class RecordStream(
         }
         if (_members.IsEmpty)
         {
-            // Only a forced recovery continues without any member. The rest of the pass is then empty.
+            // There are no members to read from, which only a forced recovery allows. End the stream with an empty round.
             _rounds.Enqueue(new Round(StartedRounds, interval, null, _leadRead));
             (_leadRead, _unread) = (null, null);
             return;

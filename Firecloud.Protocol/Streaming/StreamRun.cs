@@ -7,14 +7,14 @@ namespace Firecloud.Protocol.Streaming;
 /// <param name="Records">The records in key order, including tombstones and reserved keys.</param>
 internal sealed record StreamRun(KeyInterval Interval, List<StreamedRecord> Records)
 {
-    /// <summary>Gets the value of <see cref="RecordStream.StartedRounds"/> after the round's first request was created.</summary>
+    /// <summary>Gets the round's sequence number, as counted by <see cref="RecordStream.StartedRounds"/>.</summary>
     public long Round { get; init; }
 
     /// <summary>Gets a value indicating whether all pages of the round were identical, including the local one.</summary>
     public bool MatchesLocalPage { get; init; }
 }
 
-/// <summary>The newest record of a key in the pages of a quorum.</summary>
+/// <summary>The newest record that a quorum of replicas returned for a key.</summary>
 /// <param name="Key">The key.</param>
 /// <param name="Record">The record with the highest version.</param>
 /// <param name="IsDecided">True if a quorum has accepted the record. It may nevertheless be locked or have expired.</param>

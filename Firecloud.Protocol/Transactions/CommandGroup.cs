@@ -6,24 +6,25 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>The state machine that executes the commands of several pipelines of one user.</summary>
+/// <summary>The state machine that executes several command pipelines from the same user in shared transactions.</summary>
 /// <param name="context">The state that the transactions share.</param>
-/// <param name="timeoutMs">The timeout of each transaction, and of a command's wait for one, in milliseconds.</param>
+/// <param name="timeoutMs">The timeout for each transaction and for a queued command, in milliseconds.</param>
 internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
 {
-    /// <summary>The number of commands or declared keys at which a transaction takes no further command.</summary>
+    /// <summary>The limit on the number of commands, and on the number of declared keys, to batch into one transaction.</summary>
     public const int MaxCommands = 1024;
 
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
-    // Time spent waiting for pages extends MaxEvaluationMs by up to this much, because one fetch serves the whole batch.
+    // Waiting for B-tree pages extends MaxEvaluationMs by up to this much, because one fetch serves the whole batch.
     private const int MaxPageWaitMs = 100;
 
     // A transaction gets one additional timeout period for each multiple of this many keys.
     private const int KeysPerTimeout = 4096;
 
-    // A group on one key that keeps losing its compare-and-set locks the key instead, because locks are granted oldest first.
+    // The maximum number of compare-and-set attempts for a single-key group. The group then locks the key, which avoids
+    // starvation because locks are granted oldest first.
     private const int MaxOptimisticAttempts = 12;
 
     // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations, the host
@@ -48,16 +49,18 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>Gets the pipelines that have not completed.</summary>
     public IReadOnlyList<Pipeline> Pipelines => _pipelines;
 
-    /// <summary>Gets the keys on which the host evaluates <see cref="Current"/>.</summary>
+    /// <summary>Gets the working copy of the keys, against which the host evaluates the <see cref="Current"/> command.</summary>
     public Workspace Workspace { get; private set; } = null!;
 
     /// <summary>
     /// Gets the command that the host must evaluate in <see cref="Phase.Evaluation"/>. A command can be evaluated several times,
-    /// also against states that never existed, so an evaluation must have no effect outside the workspace.
+    /// even against states that never existed, so an evaluation must change nothing but the working copy of the keys.
     /// </summary>
     public (Pipeline Pipeline, GroupCommand Command) Current { get; private set; }
 
-    /// <summary>Gets the committed commands whose messages the host must deliver in <see cref="Phase.Publication"/>.</summary>
+    /// <summary>
+    /// Gets the committed commands whose Pub/Sub messages the host must deliver in <see cref="Phase.Publication"/>.
+    /// </summary>
     public IEnumerable<GroupCommand> Publishers =>
         _batch
             .Select(entry => entry.Command)
@@ -67,7 +70,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>Adds a pipeline to a group that has not started.</summary>
     public void Add(Pipeline pipeline) => _pipelines.Add(pipeline);
 
-    /// <summary>Returns the phases. All pipelines have completed after the last one.</summary>
+    /// <summary>
+    /// Yields the phases that the host must execute to run the group. All pipelines are complete when the enumeration ends.
+    /// </summary>
     /// <param name="finish">
     /// Receives the phases that remove the locks of a transaction. The host must submit the requests of the current phase before
     /// it returns, and run the others in the background.
@@ -145,7 +150,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return true;
     }
 
-    // Commits with a compare-and-set instead of a lock. Leaves no result if the commands need a transaction.
+    // Commits a single-key batch with a compare-and-set instead of a lock. Leaves _result null if a full transaction is needed.
     private IEnumerable<Phase> RunOnOneKey(TransactionKey key)
     {
         var deadlineMs = context.NowMs + timeoutMs;
@@ -186,8 +191,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             state = write.Results[0];
             if (state is { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 continue;
-            key.Reset(key.Read with { Chosen = state.Version }); // The version that a lock would have given to the value.
-            // The owner of the key may have a lower size limit than this node.
+            key.Reset(key.Read with { Chosen = state.Version }); // Record the new version, which normally comes from the lock.
+            // A write that was executed but not applied has exceeded the shard owner's size limit, which may be lower than this
+            // node's.
             _result = state is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }
                 ? OperationResult.Refused(RefusalCode.BadRequest, "The value exceeds firecloud.limits.value at the key's owner.")
                 : state;
@@ -206,7 +212,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         bool hasPhase;
         while ((hasPhase = phases.MoveNext()) && transaction.Result is null)
         {
-            // Unlocked reads may keep failing validation. The commands need not be atomic together, so halve the batch.
+            // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
+            // safe because separate commands need not commit atomically.
             if (!first.MayLock && _batch.Count > 1 && transaction.Attempts > 1)
             {
                 _maxCommands = _batch.Count / 2;
@@ -280,8 +287,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         _maxCommands = count;
     }
 
-    // Garbage collection may have deleted a page since its root was read. If a root that was read later still refers to the page,
-    // the tree is corrupt.
+    // Returns true the first time that a B-tree page is found missing, because garbage collection may have deleted it after the
+    // root was read. If the same page is missing on the retry, the tree is corrupt.
     private bool MustRepeatTreeOperation() => Workspace.TreeFailure?.AbsentPage is { } page && (_absentPages ??= []).Add(page);
 
     private IEnumerable<GroupCommand> GetRemainingCommands() =>
@@ -342,7 +349,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return hasRefused;
     }
 
-    // The command may have read writes that never take effect, so its result must not be returned.
+    // Returns a retryable refusal for a read-only command whose transaction has an unknown outcome. The command's own result must
+    // not be returned, because it may reflect writes that never take effect.
     private static OperationResult GetResultWithoutWrites(GroupCommand command) =>
         OperationResult.Refused(
             RefusalCode.TimedOut,

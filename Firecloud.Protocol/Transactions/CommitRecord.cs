@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// The record that a transaction commits by writing it to a reserved key, its commit slot. The record holds all writes, so that
-/// any node can apply them.
+/// A transaction's commit record. The transaction commits by writing this record to a reserved key, its commit slot. The record
+/// holds all writes, so that any node can apply them.
 /// </summary>
 /// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
 /// <param name="Writes">The new states of the written keys.</param>
@@ -14,7 +14,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
     public const int MaxWriteOverheadBytes = 64;
 
-    // The first byte of a slot's value.
+    // The type tags that are stored in the first byte of a commit slot's value.
     private const byte NoCommit = 0;
     private const byte OnlyDeletes = 1;
     private const byte WithValues = 2;
@@ -23,7 +23,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     private const int MinWriteBytes = 6;
     private const int MaxKeyBytes = 128 << 10; // Higher than any configured limit.
 
-    /// <summary>The value of a slot that is new or whose attempt was aborted.</summary>
+    /// <summary>The value of a commit slot that is new or whose transaction attempt was aborted.</summary>
     public static readonly byte[] Empty = [NoCommit];
 
     /// <summary>
@@ -32,10 +32,12 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// </summary>
     public (TransactionId Id, RecordVersion SlotVersion)? Leader { get; init; }
 
-    /// <summary>Returns true if the value of a slot is a commit.</summary>
+    /// <summary>Returns true if a commit slot's value is a commit record.</summary>
     public static bool IsCommit(byte[]? slotValue) => slotValue is [OnlyDeletes or WithValues, ..];
 
-    /// <summary>Returns true if the value of a slot is a commit that stores values, and so requires free disk space.</summary>
+    /// <summary>
+    /// Returns true if a commit slot's value is a commit record that writes values, and so requires free disk space.
+    /// </summary>
     public static bool StoresValues(byte[]? slotValue) =>
         slotValue is not (null or [NoCommit] or [OnlyDeletes or (OnlyDeletes | PreparedFlag), ..]);
 
@@ -46,8 +48,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             : null;
 
     /// <summary>
-    /// Decodes the value of a slot. Clients write slots, so an invalid value counts as an abort. The result must not depend on
-    /// the settings of a node, because all nodes must agree on the outcome.
+    /// Decodes a commit slot's value. An invalid value counts as an abort, because clients can write arbitrary data to the slot.
+    /// The result must not depend on node settings, because all nodes must agree on the outcome.
     /// </summary>
     /// <param name="slotValue">The value of the slot, or null if the slot does not exist.</param>
     /// <returns>The commit, which may be only prepared, or null if the slot holds none.</returns>
@@ -85,7 +87,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             write.Key.Length <= MaxKeyBytes && TransactionStep.CreateFinish(default, write).ValidationError is null;
     }
 
-    /// <summary>Returns the value of the slot.</summary>
+    /// <summary>Encodes this record as the value to store in a commit slot.</summary>
     public byte[] Encode()
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);

@@ -1,23 +1,27 @@
-// The commit and finish phases. If several parts write, the first one is the leader. The others are prepared before the leader
-// commits and are committed afterwards, so the parts have the same outcome unless a cell fails.
+// Implements a transaction's commit and finish phases. A cross-cell transaction is split into parts by cell. The first part that
+// writes is the leader, and the other writing parts are followers. Followers are prepared before the leader commits and are
+// committed afterwards, so all parts have the same outcome unless a cell fails.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Commits the evaluated attempt of a transaction, and removes its locks.</summary>
+/// <summary>Commits a transaction attempt whose writes have been computed, and removes its locks.</summary>
 /// <param name="transaction">The transaction, which receives the result and the failures.</param>
 /// <param name="context">The state that the client's transactions share.</param>
 /// <param name="parts">The parts of the current attempt.</param>
 internal sealed class Committer(Transaction transaction, TransactionContext context, List<TransactionPart> parts)
 {
-    // The timeout for the leader's commit, and for determining its outcome. Together they must stay below LeaderGraceMs, after
-    // which shard owners may abort the prepared followers.
+    // The timeout for committing the deciding part (leader) of a cross-cell transaction, and again for reading its outcome. The
+    // sum must stay below LeaderGraceMs, after which shard owners may abort the other, prepared parts.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
 
     private TransactionRules Rules => context.Rules.Transactions;
 
-    /// <summary>Returns the result of one part of a transaction that has a result and was not refused as a whole.</summary>
+    /// <summary>
+    /// Returns the result for one cell's part of the transaction. The transaction must have completed without being refused as a
+    /// whole.
+    /// </summary>
     public OperationResult GetResult(int part) =>
         parts.Find(each => each.Id == part) switch
         {
@@ -106,7 +110,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         }
         else if (commit.Results[0].Reason == RefusalCode.TimedOut && commit.TimeoutMs == maxMs)
         {
-            transaction.HasFailed = true; // The transaction has time for another attempt.
+            transaction.HasFailed = true; // Only the shorter commit timeout has expired, so there is time to retry.
         }
         else if (transaction.HasSucceeded(commit.Results[0], leader.Slot!.Key, leader))
         {
@@ -119,7 +123,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         }
     }
 
-    // The followers also commit if the leader's outcome is unknown, because their commands do not depend on its cell.
+    // Commits the remaining parts of a cross-cell transaction. They commit even if the outcome of the deciding part (leader) is
+    // unknown, because their commands do not depend on its cell.
     private IEnumerable<Phase> CommitFollowers(TransactionPart leader, List<TransactionPart> followers)
     {
         var writes = followers.ConvertAll(part => CreateSlotWrite(part, part.Proposal!));
@@ -133,7 +138,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
                 part.Outcome = ResultKind.Done;
                 continue;
             }
-            leader.ReusesSlot = false; // The owners of the follower's keys may still need the leader's outcome.
+            leader.ReusesSlot = false; // Shard owners may still need the leader's commit slot to resolve this part's locks.
             foreach (
                 var phase in DetermineOutcome(part, result.Kind == ResultKind.Done ? commit.TimeoutMs : transaction.RemainingMs)
             )

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>A key that a command declares.</summary>
+/// <summary>A key that a command declares in advance, and how the command accesses it.</summary>
 /// <param name="Key">The key.</param>
 /// <param name="MayWrite">True if the command may write the key.</param>
 /// <param name="NeedsValue">False if the command depends at most on whether the key exists.</param>
@@ -11,7 +11,7 @@ internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
 /// <summary>A unit that a <see cref="CommandGroup"/> applies entirely or not at all, such as a command, a script or an EXEC.</summary>
 internal class GroupCommand
 {
-    /// <summary>Gets the keys that are acquired before the evaluation. A key can have several uses.</summary>
+    /// <summary>Gets the keys to read or lock before the command is evaluated. A key can appear more than once.</summary>
     public List<KeyUse> Keys { get; } = [];
 
     /// <summary>
@@ -24,12 +24,14 @@ internal class GroupCommand
     public bool MayUseAnyKey { get; set; }
 
     /// <summary>
-    /// Gets the operations whose pages the group may fetch in advance. The group runs their functions early and in any order, so
-    /// they must not depend on each other.
+    /// Gets the operations whose B-tree pages may be prefetched. Prefetching runs the operations early and in any order, so they
+    /// must not depend on each other.
     /// </summary>
     public virtual IEnumerable<(Key Key, Operation Operation)> Operations => [];
 
-    /// <summary>Gets or sets a value indicating whether the group must not try to commit with a compare-and-set.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the command must lock its keys instead of committing with a compare-and-set.
+    /// </summary>
     public bool NeedsLock { get; set; }
 
     /// <summary>Gets or sets the estimated size of the values that the command reads or writes, in bytes.</summary>
@@ -53,6 +55,8 @@ internal class GroupCommand
     /// <summary>Gets or sets a value indicating whether the latest evaluation has changed a key.</summary>
     internal bool HasWrites { get; set; }
 
-    /// <summary>Gets or sets the <see cref="TransactionPart.Id"/> of the command's keys in the current transaction.</summary>
+    /// <summary>
+    /// Gets or sets the <see cref="TransactionPart.Id"/> of the transaction part that contains the command's keys.
+    /// </summary>
     internal int Part { get; set; }
 }

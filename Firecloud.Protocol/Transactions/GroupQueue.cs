@@ -109,7 +109,7 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
 
         public long Serial => serial;
 
-        // One bit for each cell, modulo 128.
+        // A bit mask of the cells that the group uses, indexed by cell ID modulo 128.
         public UInt128 Cells => cells;
 
         public List<Key> Keys { get; } = [];

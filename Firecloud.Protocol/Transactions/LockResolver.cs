@@ -5,7 +5,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>A lock that must be resolved.</summary>
+/// <summary>A transaction lock that has timed out, so that its transaction must be completed or aborted.</summary>
 /// <param name="Key">The locked key.</param>
 /// <param name="Lock">The lock.</param>
 /// <param name="PrincipalTag">The principal to which the work is charged, or 0 if no request waits for the lock.</param>
@@ -75,15 +75,15 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes], null), TimeoutMs);
     }
 
-    // The resolutions for which one principal waits. They have their own flow, so the gateway schedules them fairly.
+    // The pending lock resolutions for one principal and cell. The gateway schedules them as a separate flow for fairness.
     private sealed class Share(ushort tag, int cell)
     {
         public (ushort Tag, int Cell) Id => (tag, cell);
 
         public Flow Flow { get; } = new($"(transactions {tag})");
 
-        // The keys of each attempt whose outcome is being determined. The slot version is part of the identity, because a client
-        // could otherwise lock keys with different versions.
+        // The locked keys of each transaction attempt whose outcome is being determined. The dictionary key includes the commit
+        // slot version, because a client could specify a different version in each lock of the same attempt.
         public Dictionary<(TransactionId, RecordVersion), HashSet<Key>> Fencing { get; } = [];
     }
 }

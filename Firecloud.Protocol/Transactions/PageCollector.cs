@@ -5,13 +5,13 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Deletes the unreachable pages of one key that one replica stores. Any number of collectors may run or stop at any time. See
-/// "Garbage collection" in docs/internals/collections.md.
+/// Garbage-collects the unreachable B-tree pages of one collection, using one replica's store to find candidates. Any number of
+/// collectors may run or stop at any time. See "Garbage collection" in docs/internals/collections.md.
 /// </summary>
 /// <param name="key">The key of the collection.</param>
 /// <param name="shards">The number of shards in the cluster.</param>
 /// <param name="rules">The protocol's safety rules.</param>
-/// <param name="maxListedPages">The maximum size of a listing. Each further listing needs another walk of the tree.</param>
+/// <param name="maxListedPages">The maximum number of candidate pages to check per traversal of the B-tree.</param>
 internal sealed class PageCollector(Key key, int shards, Rules rules, int maxListedPages = PageCollector.MaxListedPages)
 {
     public const int MaxListedPages = 65_536;
@@ -19,7 +19,9 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
     /// <summary>The phase in which the host must call <see cref="List"/> once instead of sending requests.</summary>
     public static readonly Phase Listing = new([], 0);
 
-    /// <summary>The phase in which the host should wait for the readers of earlier roots. Safety does not depend on it.</summary>
+    /// <summary>
+    /// The phase in which the host should wait for reads of older B-tree versions to finish. Safety does not depend on this wait.
+    /// </summary>
     public static readonly Phase GracePeriod = new([], 0);
 
     private const int TimeoutMs = 5000;
@@ -80,8 +82,8 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
     }
 
     /// <summary>
-    /// Lists the next few pages. No quorum is needed, because even a page that is not chosen proves that its writer has already
-    /// locked the key.
+    /// Adds the next few B-tree pages in the local store to the deletion candidates. No quorum read is needed, because a writer
+    /// locks the collection's key before it stores any page, and the collector's read of the root waits for that lock.
     /// </summary>
     public void List(IRecordStore store)
     {
@@ -103,7 +105,8 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
     private static OperationResult KeepOnlyRoot(Key _, OperationResult result) =>
         ValueKinds.IsTree(result.ValueKind) ? result : result with { Value = null };
 
-    // Only the interior pages are read, because they contain the IDs of the leaves.
+    // Removes the reachable B-tree pages from the deletion candidates. Only interior pages are read, because they list the leaf
+    // IDs.
     private IEnumerable<Phase> ExcludeReachable(OperationResult read)
     {
         if (read.Value is null || !ValueKinds.IsTree(read.ValueKind))

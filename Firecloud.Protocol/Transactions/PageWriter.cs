@@ -3,26 +3,28 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Encodes the roots of the trees that one attempt has changed, and stores their new pages.</summary>
+/// <summary>Encodes the roots of the B-trees that a transaction attempt has changed, and stores their new pages.</summary>
 /// <param name="transaction">The transaction, which holds the locks of the keys and receives the failures.</param>
 /// <param name="context">The state that the client's transactions share.</param>
 internal sealed class PageWriter(Transaction transaction, TransactionContext context)
 {
-    // A cautious estimate of the rate at which pages are stored.
+    // A conservative estimate of the write throughput for B-tree pages.
     private const long BytesPerMs = 16 << 10;
     private const long MinCostBytes = 2 << 10;
 
     private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
     private ulong _lastPageId = (ulong)context.CreateRandomId();
 
-    /// <summary>Returns true if an attempt creates, changes or replaces the tree of a key.</summary>
+    /// <summary>Returns true if the transaction attempt creates, changes or replaces the B-tree stored under a key.</summary>
     public static bool IsNeededFor(TransactionKey key) =>
         key.HasChanges && (key.Changes.ChangedTree is not null || ValueKinds.IsTree(key.Read.ValueKind));
 
-    /// <summary>Returns the time that the puts of the given pages may take, in milliseconds.</summary>
+    /// <summary>Estimates the time needed to write the given B-tree pages, in milliseconds.</summary>
     public static long EstimatePutMs(IEnumerable<byte[]> pages) => pages.Sum(p => Math.Max(MinCostBytes, p.Length)) / BytesPerMs;
 
-    /// <summary>Returns the phases. Afterwards, either every page is stored or the attempt has failed.</summary>
+    /// <summary>
+    /// Yields the phases that write the new B-tree pages. Afterwards, either every page is stored or the attempt has failed.
+    /// </summary>
     public IEnumerable<Phase> Run()
     {
         EncodeRoots();
@@ -49,7 +51,8 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
         transaction.HasFailed |= _pages.Count > 0;
     }
 
-    // A root keeps its inline nodes only while they fit into the commit.
+    // Encodes the changed B-tree roots. Nodes stored inline in a root move to separate pages if they do not fit into the commit
+    // record.
     private void EncodeRoots()
     {
         var limits = context.Limits;

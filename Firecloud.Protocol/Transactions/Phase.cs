@@ -14,10 +14,14 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>The phase in which the host must compute a transaction's writes instead of sending requests.</summary>
     public static readonly Phase Evaluation = new([], 0);
 
-    /// <summary>The phase in which the host must deliver the messages of a <see cref="CommandGroup"/>.</summary>
+    /// <summary>
+    /// The phase in which the host must deliver the Pub/Sub messages that a <see cref="CommandGroup"/> has published.
+    /// </summary>
     public static readonly Phase Publication = new([], 0);
 
-    /// <summary>The phase in which the host must move an evaluation to a thread that it may occupy for milliseconds.</summary>
+    /// <summary>
+    /// The phase in which the host must switch to a thread that a slow command evaluation may block for milliseconds.
+    /// </summary>
     public static readonly Phase LongOperation = new([], 0);
 
     public IReadOnlyList<(Key Key, Operation Operation)> Requests => requests;

@@ -29,22 +29,27 @@ internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long prio
     /// <summary>Gets or sets the time of the submission, on the monotonic clock in milliseconds.</summary>
     internal long SubmittedMs { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether the declared keys were in several cells at the submission.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the commands' declared keys spanned several cells when the pipeline was submitted.
+    /// </summary>
     internal bool SpansCells { get; set; }
 
     /// <summary>Gets or sets a value indicating whether a command of the current evaluation was deferred.</summary>
     internal bool IsDeferred { get; set; }
 
-    /// <summary>Releases the commands that have not started. Any thread may call this method.</summary>
+    /// <summary>Cancels the commands that have not started. Any thread may call this method.</summary>
     public void Cancel() => _commands = [];
 
-    /// <summary>Charges the memory of the values that a group has read. It can run on any thread.</summary>
+    /// <summary>
+    /// Counts the values that a command group has read against the memory limit. Any thread may call this method.
+    /// </summary>
     /// <param name="bytes">The total size of the values in bytes, which replaces the previous total.</param>
     /// <returns>The refusal if the values do not fit, or null.</returns>
     public virtual OperationResult? ChargeReads(long bytes) => null;
 
     /// <summary>
-    /// Returns the pipeline to its connection, which must submit the commands after <see cref="CompletedCount"/> again.
+    /// Notifies the connection that the pipeline has ended. The connection must resubmit any commands beyond the first
+    /// <see cref="CompletedCount"/>.
     /// </summary>
     public abstract void Complete();
 }

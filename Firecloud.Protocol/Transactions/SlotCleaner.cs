@@ -3,16 +3,19 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Deletes commit slots that are no longer used. Deleting a slot that is in use only aborts one attempt.</summary>
+/// <summary>
+/// Deletes unused transaction commit slots. Deleting a slot that is still in use is safe, and only aborts one transaction
+/// attempt.
+/// </summary>
 internal static class SlotCleaner
 {
-    /// <summary>The time between two passes over the slots of a cell.</summary>
+    /// <summary>The interval between scans of a cell's commit slots.</summary>
     public static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(2 * TransactionContext.MaxSlotAgeMs);
 
     private const int TimeoutMs = 5000;
 
     /// <summary>
-    /// Applies the writes of a slot's commit and then deletes the slot, unless it has changed or a backup needs it.
+    /// Applies the writes recorded in a commit slot and then deletes the slot, unless the slot has changed or a backup needs it.
     /// </summary>
     /// <param name="slot">The key of the slot.</param>
     /// <param name="idleVersion">The version that the slot has had for some time.</param>

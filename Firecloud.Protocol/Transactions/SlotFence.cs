@@ -4,8 +4,8 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Makes the outcome of a transaction attempt final: overwrites its commit slot unless it has committed, and reads the result. A
-/// prepared part of a cross-cell transaction adopts the outcome of the deciding part, its leader.
+/// Makes the outcome of a transaction attempt final. Unless the attempt has committed, its commit slot is overwritten so that it
+/// never can. A prepared part of a cross-cell transaction adopts the outcome of the deciding part, its leader.
 /// </summary>
 /// <param name="id">The attempt.</param>
 /// <param name="version">The version that the slot must have for the attempt to commit.</param>
@@ -24,16 +24,19 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
     private OperationResult _result;
     private CommitRecord? _record;
 
-    /// <summary>Gets a value indicating whether a prepared attempt is aborted if its leader is unavailable.</summary>
+    /// <summary>
+    /// Gets a value indicating whether to abort a prepared part of a cross-cell transaction if the deciding part (leader) is
+    /// unavailable.
+    /// </summary>
     public bool MayAbandonLeader { get; init; }
 
     /// <summary>Gets a value indicating whether the attempt's outcome is final and <see cref="Value"/> is valid.</summary>
     public bool IsDone => _result.Kind == ResultKind.Done && !IsPrepared;
 
-    /// <summary>Gets the value of the slot after the fence, or null if the slot has been deleted.</summary>
+    /// <summary>Gets the commit slot's value after the attempt was fenced, or null if the slot has been deleted.</summary>
     public byte[]? Value => _result.Value;
 
-    /// <summary>Gets the attempt's commit, or null if the slot does not hold it.</summary>
+    /// <summary>Gets the transaction attempt's commit record, or null if the commit slot does not hold it.</summary>
     public CommitRecord? Commit => _record is { Leader: null } && rules.IsCommitOf(_record.Attempt, id) ? _record : null;
 
     private bool IsPrepared => _record is { Leader: not null } && _record.Attempt == id.Attempt;
