@@ -1,6 +1,6 @@
-// Implements a transaction's commit and finish phases. A cross-cell transaction is split into parts by cell. The first part that
-// writes is the leader, and the other writing parts are followers. Followers are prepared before the leader commits and are
-// committed afterwards, so all parts have the same outcome unless a cell fails.
+// Implements a transaction's commit and finish phases. A command group that spans cells can have several parts, each with its own
+// commit slot. The first part that writes is the leader, and the other writing parts are followers. Followers are prepared before
+// the leader commits and are committed afterwards, so all parts have the same outcome unless a cell fails.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
@@ -19,7 +19,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private TransactionRules Rules => context.Rules.Transactions;
 
     /// <summary>
-    /// Returns the result for one cell's part of the transaction. The transaction must have completed without being refused as a
+    /// Returns the result for one part of the transaction. The transaction must have completed without being refused as a
     /// whole.
     /// </summary>
     public OperationResult GetResult(int part) =>
