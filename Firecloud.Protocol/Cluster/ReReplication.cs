@@ -1,9 +1,10 @@
 // Copies every chosen value to a quorum of the members that now serve it, after a membership change (see reconfiguration in
-// docs/internals/protocol.md) or a seal (see docs/internals/cells.md). One stream in the current epoch covers both.
+// docs/internals/protocol.md) or during a shard move (see docs/internals/cells.md). One pass over the records in the current
+// epoch handles both cases.
 //
-// A decided record needs no work unless its shard is sealed, in which case the target ingests it. Every other key is read from
-// its owner. That read is sufficient, because an owner completes a get only after a quorum of its cell and epoch has accepted the
-// newest version.
+// A record that a quorum has already accepted needs no work, unless its shard is moving, in which case the record is sent to the
+// target cell. Every other key is read from its owner. That read is sufficient, because an owner completes a get only after a
+// quorum of its cell and epoch has accepted the newest version.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -12,7 +13,9 @@ using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>Copies every key to a quorum of the current epoch, or of the cell to which its shard is moving.</summary>
+/// <summary>
+/// Copies every key to a quorum of the current members or, if its shard is moving, to a quorum of the target cell.
+/// </summary>
 internal sealed class ReReplication
 {
     private const int MaxConcurrentGets = 128;
@@ -26,7 +29,7 @@ internal sealed class ReReplication
 
     /// <param name="record">The cell's configuration record.</param>
     /// <param name="self">The index of the local member.</param>
-    /// <param name="limits">The limits of the stream.</param>
+    /// <param name="limits">The limits for streaming records from the replicas.</param>
     /// <param name="random">The source of nonces.</param>
     /// <param name="rules">The protocol rules.</param>
     public ReReplication(ConfigurationRecord record, int self, StreamLimits limits, Random random, Rules rules)
@@ -47,10 +50,13 @@ internal sealed class ReReplication
         bool IsCopied(int shard) => record.Unsettled.Count > 0 ? configuration.Placement.Stores(shard) : IsSealed(shard);
     }
 
-    /// <summary>Gets the page requests that the caller must send to the members' replicas.</summary>
+    /// <summary>Gets the requests for pages of records, which the caller must send to the members' replicas.</summary>
     public List<(int Member, RangePageRequest Request)> PageRequests => _stream.Requests;
 
-    /// <summary>Gets the sender whose outbox the caller must empty, or null if no records can be ingested.</summary>
+    /// <summary>
+    /// Gets the component that sends moving records directly to the target cell, or null if none can be sent directly. The caller
+    /// must transmit its queued messages.
+    /// </summary>
     public IngestSender? Ingests { get; }
 
     /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
@@ -65,7 +71,7 @@ internal sealed class ReReplication
     /// <inheritdoc cref="RecordStream.Progress"/>
     public double Progress => _stream.Progress;
 
-    /// <summary>Updates which members are asked for pages, and repeats the requests that are overdue.</summary>
+    /// <summary>Updates which members are asked for pages of records, and repeats the requests that are overdue.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="activeMembers">The reachable voting members.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)
@@ -106,7 +112,7 @@ internal sealed class ReReplication
         foreach (var (key, record, isDecided) in run.Records)
         {
             var shard = key.Shard(locations.Count);
-            // An undecided tombstone needs a get, because another member may still have the old value.
+            // Skip a tombstone only if a quorum has accepted it. Otherwise, another member may still have the old value.
             if (isDecided && (record.IsTombstone || !IsSealed(shard)))
                 continue;
             if (Ingests?.Covers(locations[shard]) == true && _rules.Moves.CanIngest(record, isDecided))

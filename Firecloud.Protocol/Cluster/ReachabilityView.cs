@@ -84,7 +84,7 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     /// </summary>
     /// <param name="nowMs">The current time in milliseconds.</param>
     /// <param name="intervalMs">The interval of the timer in milliseconds.</param>
-    /// <param name="multiplier">The factor for the response timeout, which exceeds 1 while processes are starved.</param>
+    /// <param name="multiplier">The factor for the response timeout, which exceeds 1 while processes are starved of CPU.</param>
     public void OnTick(long nowMs, int intervalMs, int multiplier)
     {
         var lateMs = Math.Max(0, nowMs - (_nextTickMs ?? nowMs));

@@ -11,7 +11,7 @@ internal sealed class ReadinessGate
     /// <summary>Returns the reason why the node is not ready, or null if it is ready.</summary>
     public string? GetObstacle(NodeStatus status)
     {
-        var reason = AdminDetails.Remove(status.NotVotingReason); // The probe needs no login.
+        var reason = AdminDetails.Remove(status.NotVotingReason); // The readiness probe is unauthenticated.
         if (!status.Serving)
             return $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {reason}".TrimEnd();
         // A node that does not vote can still serve, with the votes of the other members.
@@ -19,7 +19,7 @@ internal sealed class ReadinessGate
             return $"The node does not vote (state: {status.State}). {reason}".TrimEnd();
         if (status.SuspensionReason is { } suspension)
             return suspension;
-        // Wait for all members and not just a quorum, which may include the member that a rolling restart stops next.
+        // Wait for all members. A bare quorum is not enough, because a rolling restart may stop one of its members next.
         if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))
             _hasConnected = true;
         return _hasConnected ? null : "The node is still connecting to the other members.";

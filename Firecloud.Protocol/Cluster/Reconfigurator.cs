@@ -31,7 +31,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     // The polling interval when no membership change is known to be in progress.
     private const int IdlePollIntervalMs = 10_000;
 
-    // The pacer cannot tell polls from the requests of clients, so frequent polls would slow down a re-replication.
+    // The polling interval during a re-replication. Replicas throttle the copying while clients are active, and polls look like
+    // client requests, so frequent polls would slow it down.
     private const int CopyingPollIntervalMs = 500;
 
     private const int BroadcastIntervalMs = 1_000;
@@ -49,7 +50,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
 
-    /// <summary>Gets the page requests that the hosting actor must send to the members' replicas.</summary>
+    /// <summary>Gets the requests for pages of records, which the hosting actor must send to the members' replicas.</summary>
     public IReadOnlyList<(int Member, RangePageRequest Request)> PageRequests => ReReplication?.PageRequests ?? [];
 
     /// <summary>
@@ -58,8 +59,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public ConfigurationRecord? PendingUpdate { get; private set; }
 
     /// <summary>
-    /// Gets the running re-replication, or null. While another member is preferred, a re-replication pauses and keeps its
-    /// progress, because the preferred member changes often on overloaded machines.
+    /// Gets the running re-replication, or null. While another member is responsible for reconfiguration, the re-replication is
+    /// paused rather than discarded, because that responsibility changes hands often on overloaded machines.
     /// </summary>
     public ReReplication? ReReplication => IsPreferredMember ? _reReplication : null;
 
@@ -74,13 +75,15 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// </summary>
     public int MinMoveDurationMs { get; init; }
 
-    /// <summary>Gets the limits of the stream of a re-replication.</summary>
+    /// <summary>Gets the limits for streaming records during a re-replication.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
 
-    /// <summary>Gets the newest committed record that the node knows, which its replica may not have installed yet.</summary>
+    /// <summary>
+    /// Gets the newest committed configuration record that the node knows, which its replica may not have installed yet.
+    /// </summary>
     public ConfigurationRecord LatestRecord => PendingUpdate ?? _record;
 
-    /// <summary>Gets a value indicating whether this node is responsible for the changes of its cell.</summary>
+    /// <summary>Gets a value indicating whether this node is responsible for reconfiguring its cell.</summary>
     public bool IsPreferredMember => _record.Configuration.GetPreferredOwner(0, _activeMembers) == self;
 
     /// <summary>Handles the installation of a configuration record on the local node.</summary>
@@ -121,9 +124,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     }
 
     /// <summary>
-    /// Returns the record that the host must now send to the replicas of all members, or null if none is due. A record is
-    /// returned repeatedly until it is installed, because the messages can be lost, and the local replica can restart before it
-    /// syncs.
+    /// Returns the configuration record that the host must now send to the replicas of all members, or null if none is due. A
+    /// record is returned repeatedly until it is installed, because the messages can be lost, and the local replica can restart
+    /// before it syncs.
     /// </summary>
     public ConfigurationRecord? TakeBroadcast()
     {
@@ -135,7 +138,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         return PendingUpdate;
     }
 
-    /// <summary>Passes a page to the running re-replication.</summary>
+    /// <summary>Passes a replica's page of records to the running re-replication.</summary>
     public void OnPage(RangePage page)
     {
         if (_reReplication is null)
@@ -144,7 +147,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         CollectRequests(_reReplication);
     }
 
-    /// <summary>Passes an acknowledgement from the target of a move to the running re-replication.</summary>
+    /// <summary>Passes an acknowledgement from the target cell of a shard move to the running re-replication.</summary>
     public void OnIngestAck(IngestAck ack)
     {
         if (_reReplication is null)
@@ -175,7 +178,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             }
         );
 
-    /// <summary>Commits a change to the cell's placement.</summary>
+    /// <summary>Commits a change to this cell's copy of the cluster map.</summary>
     /// <param name="change">
     /// A function that computes the next record from the latest one. It returns its argument if nothing changes, or null to
     /// give up.
@@ -238,7 +241,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);
         }
-        // A membership change also waits for the move to end, because the moving records are not re-replicated in this cell.
+        // Let a shard move last for its minimum duration. This also delays a concurrent membership change, because the moving
+        // records are not re-replicated in this cell.
         if (exporting is not null && _nowMs - _reReplicationStartedMs < MinMoveDurationMs)
             return;
         var next =

@@ -32,7 +32,7 @@ internal sealed record CellStatus(
     /// <inheritdoc cref="Cell.Incarnation"/>
     public uint Incarnation { get; init; }
 
-    /// <summary>Gets the reason why the cell is suspended or contradicts the reporting node's map, or null.</summary>
+    /// <summary>Gets the reason why the cell is suspended or conflicts with the reporting node's cluster map, or null.</summary>
     public string? Fault { get; init; }
 
     /// <summary>Gets a value indicating whether the cell may receive shards.</summary>
@@ -83,7 +83,7 @@ internal sealed record ScaleOutStatus(
     /// <summary>Gets the hexadecimal cluster ID in the map, or null if the map has none yet.</summary>
     public string? ClusterId { get; init; }
 
-    /// <summary>Gets a value indicating whether the cluster has had a spare or a second cell.</summary>
+    /// <summary>Gets a value indicating whether the cluster has ever had a spare node or a second cell.</summary>
     [JsonIgnore]
     public bool HasGrown => ClusterId is not null;
 

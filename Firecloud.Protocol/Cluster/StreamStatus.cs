@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>The progress of a pass over all records that a node is running.</summary>
+/// <summary>The progress of a node's running pass over all records.</summary>
 /// <param name="Kind">The purpose of the pass: "recovery", "repair", "re-replication" or "move".</param>
 /// <param name="Progress">The estimated fraction that is complete, from 0 to 1.</param>
 /// <param name="RecordsPerSecond">The recent number of records examined per second, including those that need no copy.</param>

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>An immutable hash, set, sorted set or list, whether it is stored as a flat value or as a tree.</summary>
+/// <summary>An immutable hash, set, sorted set or list, whether it is stored as a flat value or as a B+-tree.</summary>
 /// <remarks>
 /// The methods of a tree throw <see cref="PagesMissingException"/>, <see cref="CollectionRefusedException"/>, and
 /// <see cref="MalformedBytesException"/> if the tree is corrupt.
@@ -22,7 +22,7 @@ internal abstract class Collection
             ? new TreeCollection(key, ValueKinds.ToType(kind), value is null ? null : TreeRoot.Decode(kind, value), pages)
             : new FlatCollection(kind, value);
 
-    /// <summary>Returns the element with a name, or null. A list has no names.</summary>
+    /// <summary>Returns the element with the given name, or null. List elements have no names.</summary>
     public abstract CollectionMember? Find(byte[] name);
 
     /// <summary>Returns the element for each name, or null where there is none. The names may repeat.</summary>
@@ -37,7 +37,7 @@ internal abstract class Collection
     /// <summary>Returns the number of members of a sorted set that precede a member in ascending order.</summary>
     public abstract long GetRank(CollectionMember member);
 
-    /// <summary>Returns the elements at positions from 0 to <see cref="Count"/> - 1, which may repeat.</summary>
+    /// <summary>Returns the elements at the given zero-based positions. A position may occur more than once.</summary>
     public abstract CollectionMember[] GetAt(IReadOnlyList<long> positions);
 
     /// <summary>

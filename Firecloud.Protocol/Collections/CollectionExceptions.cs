@@ -3,15 +3,15 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Collections;
 
 /// <summary>
-/// Thrown when an operation on a tree needs pages that are not loaded. The caller fetches the pages that
+/// Thrown when an operation on a B+-tree needs pages that are not loaded. The caller fetches the pages that
 /// <see cref="PageSet.TakeMissing"/> returns, and then retries.
 /// </summary>
 internal sealed class PagesMissingException() : Exception("The operation needs pages that have not been fetched.");
 
-/// <summary>Stops an operation on a tree that needs more work than <see cref="PageSet.BeginOperation"/> has allowed.</summary>
+/// <summary>Thrown when a B+-tree operation exceeds the work limit set by <see cref="PageSet.BeginOperation"/>.</summary>
 internal sealed class LongOperationException() : Exception("The operation has exceeded its limit for work.");
 
-/// <summary>Stops an operation on a tree that exceeds a limit or cannot read a page.</summary>
+/// <summary>Thrown when a B+-tree operation exceeds a limit or cannot read a page.</summary>
 internal sealed class CollectionRefusedException(OperationResult result) : Exception(result.Message)
 {
     public const string CorruptionRemedy = "Save its intact elements with 'firecloud export --salvage', and replace the key.";
@@ -20,7 +20,9 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
 
     /// <summary>Creates the refusal of a command that cannot succeed.</summary>
     /// <param name="key">The key of the collection.</param>
-    /// <param name="problem">The end of a sentence whose subject is the command, which states the problem.</param>
+    /// <param name="problem">
+    /// A verb phrase that describes what the command does wrong, such as "selects too many elements".
+    /// </param>
     /// <param name="remedy">A sentence that tells the user what to do.</param>
     /// <param name="reason">The reason of the refusal.</param>
     public CollectionRefusedException(Key key, string problem, string remedy, RefusalCode reason = RefusalCode.BadRequest)

@@ -11,7 +11,7 @@ internal sealed record CollectionOperation : Operation
 {
     private static readonly Update SetValue = new() { Change = UpdateChange.Set };
 
-    // Placeholder limits for opening an empty list, which reads no page and selects nothing.
+    // Placeholder limits for opening an empty list. The values are irrelevant, because an empty list has nothing to read.
     private static readonly SizeLimits AnyLimits = new(1, 1);
 
     /// <summary>Gets the required type, or null if any collection is accepted.</summary>
@@ -21,7 +21,7 @@ internal sealed record CollectionOperation : Operation
 
     public Func<TreeCollection, TreeCollection>? Editor { get; private init; }
 
-    /// <summary>Gets the elements that replace the value.</summary>
+    /// <summary>Gets the new elements if the operation replaces the whole collection.</summary>
     public ArraySegment<CollectionMember> Members { get; private init; }
 
     /// <summary>
@@ -48,7 +48,9 @@ internal sealed record CollectionOperation : Operation
             Editor = edit,
         };
 
-    /// <summary>Creates a put of a collection. It deletes the key if there are no elements.</summary>
+    /// <summary>
+    /// Creates an operation that overwrites a key with a collection. It deletes the key if there are no elements.
+    /// </summary>
     /// <param name="type">The type of the collection.</param>
     /// <param name="members">The elements, whose names must be distinct unless the collection is a list.</param>
     public static CollectionOperation Replace(ValueKind type, ArraySegment<CollectionMember> members) =>
@@ -70,7 +72,10 @@ internal sealed record CollectionOperation : Operation
     public bool Accepts(in OperationResult state) =>
         state.Value is null || (Type is null ? state.ValueKind != ValueKind.String : ValueKinds.ToType(state.ValueKind) == Type);
 
-    /// <summary>Runs the function of a read on the result of a get that is not a tree, and returns the read's result.</summary>
+    /// <summary>
+    /// Applies this operation's read function to the value that a get returned, and returns the operation's result. The value
+    /// must not be stored as a B+-tree.
+    /// </summary>
     public OperationResult ReadFlat(in OperationResult result)
     {
         if (result.Kind != ResultKind.Done)

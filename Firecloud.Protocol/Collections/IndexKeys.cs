@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Encodes the keys by which the trees order their elements. The keys are compared bytewise.</summary>
+/// <summary>Encodes the keys by which B+-trees order their elements. The keys are compared bytewise.</summary>
 internal static class IndexKeys
 {
     public const int HashBytes = 6;
@@ -14,8 +14,8 @@ internal static class IndexKeys
     private const ulong SignBit = 1UL << 63;
 
     /// <summary>
-    /// Returns the hash of a name, which is also the cursor of an iteration. Its low half is the end of the name, so consecutive
-    /// IDs share a page, and adding many of them writes few pages.
+    /// Returns the hash of an element name, which also serves as a scan cursor. The low half of the hash consists of the name's
+    /// last bytes, so that names with consecutive IDs share a B+-tree page and a bulk insert writes few pages.
     /// </summary>
     public static ulong GetHash(ReadOnlySpan<byte> name)
     {

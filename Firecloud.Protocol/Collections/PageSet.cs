@@ -1,15 +1,17 @@
-// The tree code performs no I/O. An operation notes all pages that it lacks at one level and stops, and its caller fetches them
-// and runs the operation again. Nodes are immutable, so a stopped operation has no effect.
+// The B+-tree code performs no I/O. An operation records all missing pages at one tree level and stops. Its caller then fetches
+// them and runs the operation again. Nodes are immutable, so a stopped operation has no effect.
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>The pages that a sequence of operations has read or still needs. The class bounds their memory and work.</summary>
+/// <summary>
+/// Tracks the B+-tree pages that a sequence of operations has read or still needs, and limits the operations' memory and work.
+/// </summary>
 /// <param name="cache">The shared cache, or null.</param>
 /// <param name="limits">The size limits of the cluster.</param>
 internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
 {
-    /// <summary>The maximum number of pages that are read or written in one batch.</summary>
+    /// <summary>The maximum number of B+-tree pages that are read or written in one batch.</summary>
     public const int MaxPagesPerRound = 256;
 
     /// <summary>The size limit of one batch of page reads or writes, in bytes. The last page may exceed it.</summary>
@@ -35,10 +37,10 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     /// <summary>Gets the size of the distinct pages that operations have used or requested, in bytes.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Gets the size of the nodes that operations have visited, counted for each visit, in bytes.</summary>
+    /// <summary>Gets the total size of the visited tree nodes, in bytes. Repeated visits count each time.</summary>
     public long ProcessedBytes { get; private set; }
 
-    /// <summary>Gets or sets the memory of the elements that the current operation has selected, in bytes.</summary>
+    /// <summary>Gets or sets the memory used by the elements that the current operation has selected, in bytes.</summary>
     public long SelectedBytes { get; set; }
 
     /// <summary>Gets a callback that runs periodically during a long operation and throws if the deadline has passed.</summary>
@@ -46,7 +48,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
 
     public bool HasMissing => _missing.Count > 0;
 
-    /// <summary>Resets the limits of a single operation.</summary>
+    /// <summary>Resets the per-operation limits before an operation starts.</summary>
     /// <param name="maxWorkBytes">The size of the visited nodes or selected elements at which the operation stops.</param>
     public void BeginOperation(long maxWorkBytes = long.MaxValue)
     {
@@ -76,7 +78,9 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         }
     }
 
-    /// <summary>Stores the result of a get. A failure is reported to the operations that need the page.</summary>
+    /// <summary>
+    /// Stores the result of fetching a B+-tree page. A failure is reported to the operations that need the page.
+    /// </summary>
     /// <returns>False if the page is unavailable, absent or invalid.</returns>
     public bool Add(Key pageKey, in OperationResult result)
     {
@@ -96,8 +100,8 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     }
 
     /// <summary>
-    /// Returns the node of a child, or null if its page is not loaded yet. The caller must call <see cref="ThrowIfMissing"/>
-    /// afterwards.
+    /// Returns the tree node to which a child reference points, or null if its page is not loaded yet. The caller must call
+    /// <see cref="ThrowIfMissing"/> afterwards.
     /// </summary>
     /// <exception cref="CollectionRefusedException">The page cannot be read, or the pages exceed the limit.</exception>
     public TreeNode? Load(Key key, UInt128 treeId, in TreeChild child)
@@ -166,7 +170,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
         SelectedBytes += count * ElementOverheadBytes;
     }
 
-    /// <summary>Refuses a command whose new nodes have more than the allowed number of bytes.</summary>
+    /// <summary>Refuses a command if the tree nodes that it would write exceed the write size limit.</summary>
     public void CheckWrite(Key key, long bytes)
     {
         if (bytes > limits.MaxTreeWriteBytes)
@@ -177,7 +181,9 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
             );
     }
 
-    /// <summary>Removes a page that an edit replaces from the cache, where it would displace live pages.</summary>
+    /// <summary>
+    /// Evicts a B+-tree page from the cache after an edit has replaced it, so that it does not displace live pages.
+    /// </summary>
     public void OnReplaced(in PageAddress page) => cache?.Remove(page);
 
     private CollectionRefusedException CreateReadRefusal(Key key) =>

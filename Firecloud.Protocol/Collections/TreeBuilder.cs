@@ -2,10 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>An encoded node that has not been stored yet.</summary>
+/// <summary>An encoded B+-tree node that has not been stored yet.</summary>
 internal readonly record struct TreePage(ulong Id, byte[] Value);
 
-/// <summary>Builds the indexes of a new tree bottom-up from ordered entries. It keeps only one open node per level.</summary>
+/// <summary>Builds the indexes of a new B+-tree bottom-up from ordered entries. It keeps only one open node per level.</summary>
 /// <param name="limits">The size limits of the cluster.</param>
 internal sealed class TreeBuilder(SizeLimits limits)
 {
@@ -50,7 +50,9 @@ internal sealed class TreeBuilder(SizeLimits limits)
         _separator = default;
     }
 
-    /// <summary>Returns the root of the completed indexes. If all nodes fit into the root, no page remains.</summary>
+    /// <summary>
+    /// Encodes the tree root for the completed indexes. If all nodes fit inline in the root, the queued pages are discarded.
+    /// </summary>
     public byte[] EncodeRoot(UInt128 treeId)
     {
         var maxBytes = Math.Min(TreeRoot.MaxInlineBytes, limits.MaxValueBytes);
@@ -89,7 +91,8 @@ internal sealed class TreeBuilder(SizeLimits limits)
         AddPage(children[0].Separator, new TreeNode([children[0] with { Separator = default }, .. children.Skip(1)]));
     }
 
-    // A full node has at least two children, so the height stays logarithmic even if separators exceed a page.
+    // A parent node is closed only once it has two children, so the tree height stays logarithmic even if a separator key is
+    // larger than a page.
     private void AddPage(ArraySegment<byte> separator, TreeNode node)
     {
         var page = new TreePage(++_lastPageId, node.Encode());

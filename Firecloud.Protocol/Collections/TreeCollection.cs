@@ -1,11 +1,11 @@
-// The first index of a hash, set or sorted set maps the hash and the name of each element to its value or score. The second index
-// of a sorted set has the score and the name as its key. The entries of a list have empty keys.
+// Each index is a B+-tree. The first index of a hash, set or sorted set maps (name hash, name) to the element's value or score. A
+// sorted set has a second index, keyed by (score, name). The entries of a list have empty keys.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>A list or a large collection. The methods that change it return a new collection.</summary>
+/// <summary>A list or a large collection, stored in B+-trees. The methods that change it return a new collection.</summary>
 /// <param name="key">The key of the collection.</param>
 /// <param name="type">The type of the collection.</param>
 /// <param name="root">The root, or null for an empty collection.</param>
@@ -96,7 +96,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         return GetRange(ByName, start, end);
     }
 
-    /// <summary>Returns the positions of a value in a list, and reads only about as far as the caller enumerates.</summary>
+    /// <summary>Lazily enumerates the positions at which a list contains a value.</summary>
     /// <param name="value">The value to find.</param>
     /// <param name="fromEnd">True to search backwards. Positions always count from the start.</param>
     /// <param name="maxLength">The maximum number of elements to compare, or 0 for all.</param>
@@ -169,7 +169,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             );
         var (index, skipped) = (_indexes.Length - 1, query.GetRange(end - start).First);
         var first = query.Order == CollectionOrder.Descending ? end - skipped - count : start + skipped;
-        // The tree keeps its ID, so that running iterations continue.
+        // Rebuild the tree from the remaining elements. Keep its ID, so that iterations in progress can continue.
         var empty = new TreeCollection(key, type, new TreeRoot(_reader.TreeId, Clear()._indexes), pages);
         return empty.Replace([], [.. GetRange(index, 0, first), .. GetRange(index, first + count, Count)]);
     }
@@ -234,7 +234,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         pages.CheckWrite(key, totalBytes);
     }
 
-    // Returns the positions between which the query's filter holds, or null if the matching members are not consecutive.
+    // Returns the range of positions that match the query's filter, or null if the matching members are not consecutive.
     private (long Start, long End)? FindBounds(CollectionQuery query)
     {
         if (type != ValueKind.SortedSet)
@@ -254,7 +254,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         return (start, Math.Max(start, end));
     }
 
-    // Returns the average number of elements in the given number of bytes, but at least 1.
+    // Estimates how many elements of average size fit into the given number of bytes. The result is at least 1.
     private long CountElementsIn(long bytes) => 1 + (bytes * Count / Math.Max(1, _indexes[0].Bytes));
 
     private long Seek(int index, byte[] indexKey)

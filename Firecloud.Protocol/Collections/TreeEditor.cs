@@ -5,7 +5,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Inserts one entry before a position, or removes entries from a position on.</summary>
+/// <summary>Inserts one entry before a position, or removes entries starting at a position.</summary>
 /// <param name="Position">The zero-based position in the tree before any change of the batch.</param>
 /// <param name="RemovedCount">The number of entries to remove, or 0 for an insertion.</param>
 /// <param name="Entry">The entry to insert.</param>
@@ -20,7 +20,7 @@ internal readonly record struct TreeChange(long Position, long RemovedCount, Tre
             : RemovedCount.CompareTo(other.RemovedCount);
 }
 
-/// <summary>Creates changed copies of trees. All new nodes are inline.</summary>
+/// <summary>Creates modified copies of B+-trees. New nodes are held inline in their parents, not in separate pages.</summary>
 internal readonly struct TreeEditor(TreeReader reader)
 {
     private const int MaxLengthPrefixBytes = 10;
@@ -73,7 +73,7 @@ internal readonly struct TreeEditor(TreeReader reader)
         return (writer.ToArray(), count);
     }
 
-    // Adds the subtrees that replace a subtree whose first entry is at the given position.
+    // Applies changes to the subtree that starts at the given position, and appends the resulting subtrees to the list.
     private void Apply(in TreeChild tree, long start, ReadOnlySpan<TreeChange> changes, List<TreeChild> output)
     {
         if (changes is [{ RemovedCount: > 0 } removal] && removal.Position <= start && removal.End >= start + tree.Count)
@@ -175,7 +175,8 @@ internal readonly struct TreeEditor(TreeReader reader)
             output.Add(new TreeChild(separator, new TreeNode(entries.Offset == 0 ? entries : entries.ToArray(), count)));
     }
 
-    // Each node of a split gets at least two children, so the height stays logarithmic even if separators exceed a page.
+    // A split gives each node at least two children, so the tree height stays logarithmic even if a separator key is larger than
+    // a page.
     private void AddInteriorNodes(ArraySegment<byte> separator, Span<TreeChild> children, List<TreeChild> output)
     {
         var remainingBytes = 0L;

@@ -1,11 +1,11 @@
-// An edit of a tree extracts the elements that it names as a small flat value, applies the code that owners use for flat values,
-// and stores the difference. Both representations therefore share one definition of each command.
+// To edit a B+-tree, this class copies the affected elements into a small flat (single-value) collection, runs the command on
+// that copy, and writes the difference back. Flat and tree collections therefore share one implementation of each command.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Evaluates operations on trees.</summary>
+/// <summary>Evaluates operations on collections that are stored as B+-trees.</summary>
 internal static class TreeOperations
 {
     /// <summary>Adds elements with distinct names to an empty tree.</summary>
@@ -49,7 +49,7 @@ internal static class TreeOperations
         return (changed, returnsNew || operation.ReturnsOld ? WithValue(result, returnsNew ? after : before, tree) : result);
     }
 
-    // Returns the elements of the first value that the second one lacks or has changed.
+    // Returns the elements of the first collection that are missing or different in the second.
     private static Span<CollectionMember> Subtract(byte[]? first, byte[]? second, ValueKind type)
     {
         List<CollectionMember> members = [];

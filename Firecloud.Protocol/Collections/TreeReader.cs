@@ -30,7 +30,7 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
         return TreeEntry.Read(ref remaining);
     }
 
-    /// <summary>Adds the encoded entries from a start position to an exclusive end position, one run for each leaf.</summary>
+    /// <summary>Appends the encoded entries at positions [start, end) to a list, as one byte segment per leaf.</summary>
     public void GetRuns(in TreeChild tree, long start, long end, List<ArraySegment<byte>> runs)
     {
         if (Math.Max(start, 0) >= Math.Min(end, tree.Count))

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Finds keys in one index. Keys in ascending order share one pass over each leaf.</summary>
+/// <summary>Finds keys in one B+-tree index. Keys in ascending order share one pass over each leaf.</summary>
 /// <param name="reader">The source of the nodes. As with the reader, results are incomplete if a page is missing.</param>
 /// <param name="tree">The index.</param>
 internal struct TreeSeeker(TreeReader reader, TreeChild tree)
@@ -13,7 +13,7 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
     private ArraySegment<byte>? _endKey;
     private long _position;
 
-    /// <summary>Returns the number of entries below a key, and the entry with that key if there is one.</summary>
+    /// <summary>Returns the number of entries that sort before a key, and the entry with that key if there is one.</summary>
     public (long Position, TreeEntry? Entry) Seek(ArraySegment<byte> key)
     {
         if (_lastKey is { } last && Compare(key, last) >= 0 && (_endKey is not { } end || Compare(key, end) < 0))

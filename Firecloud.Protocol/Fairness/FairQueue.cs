@@ -33,7 +33,7 @@ internal sealed class FairQueue<T>
     /// <param name="cost">The positive cost of the item, in a unit that all items of the queue share.</param>
     public void Enqueue(Flow flow, T item, long cost) => Add(flow, item, cost, flowDelay: cost);
 
-    /// <summary>Adds an item ahead of the items of the principal's flows. The principal's share stays the same.</summary>
+    /// <summary>Adds an item ahead of the principal's other items. The principal's share stays the same.</summary>
     public void EnqueueFirst(string principal, T item, long cost) => Add(new Flow(principal), item, cost, flowDelay: -1);
 
     private void Add(Flow flow, T item, long cost, long flowDelay)
@@ -130,7 +130,7 @@ internal sealed class FairQueue<T>
         public long Cost { get; set; }
     }
 
-    // Orders entries by their tags. Entries with equal tags are served in arrival order.
+    // Orders entries by their tags (virtual finish times). Entries with equal tags are served in arrival order.
     private sealed class Turns<TEntry>
     {
         private readonly PriorityQueue<TEntry, (long Tag, long Arrival)> _entries = new();

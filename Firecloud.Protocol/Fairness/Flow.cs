@@ -13,16 +13,16 @@ namespace Firecloud.Protocol.Fairness;
 /// </param>
 internal sealed class Flow(string principal)
 {
-    /// <summary>The flow of the work that a node does for the cluster, such as a membership change.</summary>
+    /// <summary>The flow to which a node charges its internal work, such as a membership change.</summary>
     public static readonly Flow Internal = new("(internal)");
 
     /// <summary>
-    /// The flow of the reads that fetch changed keys for watches. It is separate from the internal flow, because clients control
+    /// The flow that is charged when watches read changed keys. It is separate from the internal flow, because clients control
     /// this load.
     /// </summary>
     public static readonly Flow Watches = new("(watches)");
 
-    /// <summary>The flow of the application that runs in the same process.</summary>
+    /// <summary>The flow that is charged for requests from the application in the same process.</summary>
     public static readonly Flow Local = new("(local)");
 
     private static readonly ConcurrentDictionary<ushort, Flow> ByTag = [];
@@ -40,7 +40,7 @@ internal sealed class Flow(string principal)
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;
 
-    /// <summary>Returns the flow of a principal of which only the <see cref="PrincipalTag"/> is known.</summary>
+    /// <summary>Returns the flow for a principal that is known only by its <see cref="PrincipalTag"/>.</summary>
     public static Flow ForTag(ushort tag) => ByTag.GetOrAdd(tag, static tag => new Flow($"(tag {tag})"));
 
     /// <summary>Marks the flow as closed, because its client no longer waits for results. Any thread may call this.</summary>

@@ -1,7 +1,7 @@
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
-/// Limits large requests to half of the time while another principal sends small requests to any member. Every member stores each
+/// Limits large requests to a 50% duty cycle while another principal sends small requests to any member. Every member stores each
 /// large value, so merely limiting the bytes in flight would leave the small requests waiting behind a large one at all times.
 /// </summary>
 /// <remarks>
@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Fairness;
 /// </remarks>
 internal sealed class LargeRequestPacer
 {
-    /// <summary>The estimated size from which a request is large, in bytes.</summary>
+    /// <summary>The minimum estimated size of a request that counts as large, in bytes.</summary>
     public const int MinBytes = 256 << 10;
 
     /// <summary>The interval at which a node reports its active principals to the other members, in milliseconds.</summary>
@@ -29,7 +29,9 @@ internal sealed class LargeRequestPacer
     /// <summary>Gets or sets the current time of a monotonic clock, in milliseconds.</summary>
     public long NowMs { get; set; }
 
-    /// <summary>Gets a value indicating whether a pause is in progress, after which waiting requests must be started.</summary>
+    /// <summary>
+    /// Gets a value indicating whether large requests are paused. The caller must start the waiting requests when the pause ends.
+    /// </summary>
     public bool IsPausing => NowMs < _resumeMs;
 
     /// <summary>Returns true if a request may start now.</summary>

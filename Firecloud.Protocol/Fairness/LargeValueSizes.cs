@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Fairness;
 /// </summary>
 internal sealed class LargeValueSizes
 {
-    /// <summary>The size from which a value is remembered, in bytes.</summary>
+    /// <summary>The minimum value size that the table records, in bytes.</summary>
     public const int MinBytes = 8 << 10;
 
     private const int SlotCount = 1 << 17;
@@ -21,7 +21,7 @@ internal sealed class LargeValueSizes
     /// <summary>Gets a value indicating whether any large value has been recorded since the node started.</summary>
     public bool HasRecordedAny => _slots is not null;
 
-    /// <summary>Gets the keys whose values are the roots of trees.</summary>
+    /// <summary>Gets the keys that hold collections stored as B+-trees.</summary>
     public TreeKeys Trees { get; } = new();
 
     /// <summary>Returns the size of a key's value in bytes, or 0 if the value is small or its size is unknown.</summary>

@@ -12,8 +12,8 @@ namespace Firecloud.Protocol.Fairness;
 internal readonly record struct PendingSize(int GrowthBytes, bool IsKeyTracked);
 
 /// <summary>
-/// Predicts the size that the outstanding requests can give a value, which the store does not know yet. Keys are tracked only
-/// while the outstanding requests can create a large value.
+/// Predicts how large a value can become once the outstanding requests are applied. A key is tracked only while those requests
+/// could make its value large.
 /// </summary>
 internal sealed class PendingValueSizes
 {
@@ -22,7 +22,10 @@ internal sealed class PendingValueSizes
 
     public bool IsEmpty => _keys.Count == 0 && _untrackedGrowthBytes == 0;
 
-    /// <summary>Returns the length to which the offset of an operation extends a shorter value, in bytes.</summary>
+    /// <summary>
+    /// Returns the length in bytes to which a SetRange or SetBit operation pads a value that is shorter than its offset. Returns
+    /// 0 for other operations.
+    /// </summary>
     public static long GetPaddedBytes(Operation operation) =>
         operation.Update switch
         {
@@ -31,7 +34,7 @@ internal sealed class PendingValueSizes
             _ => 0,
         };
 
-    /// <summary>Returns the largest size that the outstanding requests can give a value, in bytes.</summary>
+    /// <summary>Returns the maximum size of a key's value after the outstanding requests are applied, in bytes.</summary>
     public long Predict(Key key, long storedBytes) =>
         _keys.Count > 0 && _keys.TryGetValue(key, out var entry)
             ? Math.Max(storedBytes, entry.LargestBytes) + entry.GrowthBytes
@@ -67,7 +70,7 @@ internal sealed class PendingValueSizes
             _keys.Remove(key);
     }
 
-    // Returns the number of bytes that an operation can add to a value of any size.
+    // Returns the number of bytes by which an operation such as an append can grow a value, whatever its current size.
     private static int GetGrowthBytes(Operation operation) =>
         operation.Update?.Change
             is UpdateChange.Append

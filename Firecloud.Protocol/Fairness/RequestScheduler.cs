@@ -1,13 +1,14 @@
-// Every request is charged for the bytes that it will move before it starts (see overload in docs/concepts/architecture.md). A
-// request that does not fit waits in a fair queue. A waiting request has certainly not been applied, so it can be refused
-// honestly, and the queues of the owners, the replicas and the network stay so short that a started request does not time out.
+// Before a request starts, it is charged for the bytes that it will transfer (see overload in docs/concepts/architecture.md). If
+// too many bytes are in flight, the request waits in a fair queue. A waiting request has not been applied, so it can safely be
+// refused. Waiting here also keeps the queues of owners, replicas and the network short, so that started requests do not time
+// out.
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Fairness;
 
-/// <summary>A request whose start a <see cref="RequestScheduler{T}"/> controls.</summary>
+/// <summary>A request that a <see cref="RequestScheduler{T}"/> can start or queue.</summary>
 internal interface IScheduledRequest
 {
     Flow Flow { get; }
@@ -49,7 +50,8 @@ internal sealed class RequestScheduler<T>(
     private readonly Dictionary<string, long> _reservedBytes = [];
 
     // A small request takes about as much processor time as moving 2 KiB. With a lower charge, so many small requests would be in
-    // flight that their attempts would time out. The minimum is lower in a small window, which must still hold many requests.
+    // flight that their attempts would time out. If the limit on bytes in flight is small, the minimum charge is reduced so that
+    // many requests still fit.
     private readonly long _minChargeBytes = Math.Min(2048, windowBytes / 1024);
     private long _windowUsedBytes;
     private long _totalReservedBytes;
@@ -60,16 +62,17 @@ internal sealed class RequestScheduler<T>(
     public bool IsIdle => _windowUsedBytes == 0 && _reservedBytes.Count == 0 && _waiting.Count == 0 && _pendingSizes.IsEmpty;
 
     /// <summary>
-    /// Returns true if a principal has less than an eighth of the waiting cost. A full queue still accepts the requests of such a
-    /// principal, because others have filled it.
+    /// Returns true if a principal accounts for less than an eighth of the queued requests' total cost. A full queue still
+    /// accepts the requests of such a principal, because others have filled it.
     /// </summary>
     public bool HasSmallShare(string principal) => _waiting.GetCost(principal) * 8 < _waiting.Cost;
 
     /// <summary>Charges a new request if it may start immediately.</summary>
     /// <param name="request">The request.</param>
     /// <param name="cannotWait">
-    /// True if the request is refused unless it starts now. Such a request may overdraw a reserve that is not used up, while all
-    /// reserves together hold less than two windows. A request that is larger than the reserve could otherwise never start.
+    /// True if the request is refused unless it starts now. Such a request may exceed its principal's reserve, provided that some
+    /// of the reserve is left and all principals together use less than twice the window size from their reserves. A request that
+    /// is larger than the reserve could otherwise never start.
     /// </param>
     /// <returns>False if the request must be passed to <see cref="Enqueue"/> or refused.</returns>
     public bool TryStart(T request, bool cannotWait = false)
@@ -106,7 +109,7 @@ internal sealed class RequestScheduler<T>(
         CollectionsMarshal.GetValueRefOrAddDefault(_waitingByKey, request.Key, out _)++;
     }
 
-    /// <summary>Takes and charges the next waiting request if the window has capacity.</summary>
+    /// <summary>Dequeues and charges the next waiting request if the limit on bytes in flight allows it to start.</summary>
     public bool TryStartNext([NotNullWhen(true)] out T? request)
     {
         request = null;
@@ -180,8 +183,9 @@ internal sealed class RequestScheduler<T>(
             _waitingByKey.Remove(request.Key);
     }
 
-    // A request moves its own bytes. Unless it is a blind write, it also reads or rewrites the whole value, which its offset or
-    // other outstanding requests can extend. An extension beyond the window is capped, because it fills the window either way.
+    // The estimate is the request's size plus, except for a blind write, the size of the value that it reads or rewrites. The
+    // value may grow through a write offset or other outstanding requests. That predicted size is capped at windowBytes, because
+    // such a request already uses all capacity.
     private int EstimateBytes(T request)
     {
         var operation = request.Operation;

@@ -1,4 +1,4 @@
-#pragma warning disable RS0030 // The store and the client share only this project. No state machine may use this folder.
+#pragma warning disable RS0030 // File I/O shared by the store and the client. Protocol state machines must not use it.
 using System.Runtime.InteropServices;
 using System.Text;
 

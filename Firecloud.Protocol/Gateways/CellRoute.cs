@@ -15,7 +15,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
 
     private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
 
-    // The times of the first and the latest reply in an uninterrupted series that reports that the cell cannot serve.
+    // The times of the first and the latest "cannot serve" reply since the cell last completed a request.
     private (long FirstMs, long LastMs)? _refusals;
 
     public Configuration Configuration { get; private set; } = configuration;
@@ -47,7 +47,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     public long LastQuorumMs => Math.Max(QuorumLostMs ?? LastDoneMs, LastDoneMs);
 
     /// <summary>Switches to a new configuration of the cell.</summary>
-    /// <returns>The slots whose member has changed. Their queued requests have been discarded.</returns>
+    /// <returns>The member slots that now hold a different member. Their queued requests have been discarded.</returns>
     public MemberSet Adopt(Configuration next, long nowMs)
     {
         var (previous, changed) = (Configuration.Members, MemberSet.Empty);
@@ -97,7 +97,9 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         return taken;
     }
 
-    /// <summary>Returns true if the cell has been silent, or has refused all requests, for longer than a failover.</summary>
+    /// <summary>
+    /// Returns true if the cell has been silent, or has refused all requests, for longer than a failover takes.
+    /// </summary>
     public bool HasFailed(long nowMs) =>
         Reachable.IsEmpty
             ? nowMs - LastQuorumMs > FailedAfterMs

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Gateways;
 
 /// <summary>
-/// Selects the cell for each request of a gateway. The map is only a hint, because a cell rejects the keys that it does not
-/// serve.
+/// Selects the cell for each request of a gateway. The cluster map is only a hint, because a cell rejects the keys that it does
+/// not serve.
 /// </summary>
 /// <param name="home">The route to the node's own cell, or to the cell of a client's seed nodes.</param>
 /// <param name="createRoute">A function that creates the route to another cell.</param>
@@ -14,7 +14,7 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
 
     public CellRoute Home => home;
 
-    /// <summary>Gets the number of the home cell and the newest known map.</summary>
+    /// <summary>Gets the newest known cluster map, together with the number of the gateway's home cell.</summary>
     public Placement Placement { get; private set; } = home.Configuration.WithPlacement(null).Placement;
 
     public bool HasSeveralCells => _others.Count > 0;
@@ -47,7 +47,9 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
         return _others.GetValueOrDefault(pending.Cell ?? Placement.Map.Shards[pending.Shard].Cell, home);
     }
 
-    /// <summary>Returns the number of another cell that has failed and stores a key, or null if there is none.</summary>
+    /// <summary>
+    /// Returns the number of the cell that stores a key if that cell is remote and has failed, or null otherwise.
+    /// </summary>
     /// <param name="key">The key.</param>
     /// <param name="includesSource">True to also consider the cell from which the key's shard is moving.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Fairness;
 namespace Firecloud.Protocol.Gateways;
 
 /// <summary>
-/// The requests that a gateway holds for one cell. Each cell has its own window, so that a slow or failed cell does not delay the
-/// requests for other cells. Only <see cref="GatewayQueue"/> uses the members of this class.
+/// The requests that a gateway holds for one cell. Each cell has its own window (limit on bytes in flight), so that a slow or
+/// failed cell does not delay the requests for other cells. Only <see cref="GatewayQueue"/> uses the members of this class.
 /// </summary>
 /// <param name="limits">The limits that determine the size of the window.</param>
 internal sealed class CellWindow(GatewayLimits limits)
@@ -17,9 +17,9 @@ internal sealed class CellWindow(GatewayLimits limits)
     /// <summary>Gets or sets the total size of the requests that are waiting or in flight, in bytes.</summary>
     public long Bytes { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether a caller is starting the waiting requests.</summary>
+    /// <summary>Gets or sets a value indicating whether waiting requests are being started, which prevents reentrancy.</summary>
     public bool IsStarting { get; set; }
 
-    /// <summary>Gets or sets the time at which a long queue is next swept, in milliseconds.</summary>
+    /// <summary>Gets or sets the time at which a long queue is next checked for expired requests, in milliseconds.</summary>
     public long NextSweepMs { get; set; }
 }

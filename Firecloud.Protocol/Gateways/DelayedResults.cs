@@ -14,10 +14,13 @@ namespace Firecloud.Protocol.Gateways;
 /// <param name="deliver">Passes a result to its caller.</param>
 internal sealed class DelayedResults(RequestCompletedHandler deliver)
 {
-    /// <summary>The time that must remain until a request's deadline, because only ticks release results.</summary>
+    /// <summary>
+    /// The minimum time until a request's deadline for its result to be delayed, in milliseconds. The margin is needed because
+    /// delayed results are delivered only on timer ticks.
+    /// </summary>
     public const int MinRemainingMs = 200;
 
-    // The limit matters only for callers that do not wait for their results.
+    // The maximum number of delayed results. Only callers that keep writing without awaiting their results can reach it.
     private const int MaxCount = 65_536;
 
     private readonly FairQueue<(PendingRequest Request, Reply Reply)> _results = new();

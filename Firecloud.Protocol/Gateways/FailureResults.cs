@@ -18,7 +18,7 @@ internal static class FailureResults
             Message = $"The keys of cell {cell} could not be listed. {refusal.Message}",
         };
 
-    /// <summary>Returns the refusal of a listing that needs a cell without responsive members.</summary>
+    /// <summary>Returns the refusal for a key listing when no member of a required cell responds.</summary>
     public static OperationResult NoResponsiveMember(Cell cell) =>
         OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.") with
         {
@@ -74,7 +74,8 @@ internal static class FailureResults
     public static string DescribeTimeout(PendingRequest pending, CellRouter router) =>
         $"No response arrived{router.DescribeCell("from", pending.Route)} within {pending.TimeoutMs} ms.";
 
-    // If the map does not show the move, the result reports the quorum size of the key's current cell instead of the source's.
+    // The result reports the quorum size of the cell from which the key is moving. If the cluster map does not show the move, it
+    // reports that of the key's current cell.
     public static OperationResult SourceUnavailable(PendingRequest pending, ClusterMap map)
     {
         var source = map.Shards[pending.Shard].Source is { } location ? map.FindCell(location.Cell) : null;
@@ -88,7 +89,7 @@ internal static class FailureResults
         return result with { VotesNeeded = (source?.Configuration ?? pending.Route.Configuration).Votes.Quorum };
     }
 
-    /// <summary>Returns the refusal of a listing in a cell that is suspended, or null if the cell is not suspended.</summary>
+    /// <summary>Returns the refusal for a key listing if the cell is suspended, or null otherwise.</summary>
     public static OperationResult? IfSuspended(Configuration cell) =>
         cell.Placement.SuspensionReason is { } reason
             ? OperationResult.Refused(RefusalCode.NoQuorum, reason) with

@@ -73,10 +73,14 @@ internal sealed class Gateway
     /// <summary>Gets the queue, which counts the pending requests.</summary>
     public GatewayQueue Queue => _queue;
 
-    /// <summary>Gets the number of requests whose callers have not received a result. Such requests need ticks.</summary>
+    /// <summary>
+    /// Gets the number of requests whose callers have not received a result. The host must keep calling OnTick while any remain.
+    /// </summary>
     public int UnfinishedCount => _queue.Count + _delayed.Count;
 
-    /// <summary>Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved.</summary>
+    /// <summary>
+    /// Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved of CPU.
+    /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
@@ -89,7 +93,7 @@ internal sealed class Gateway
     /// <param name="configuration">The new configuration. Its epoch must be higher than the current epoch.</param>
     public void Adopt(Configuration configuration) => Adopt(_home, configuration);
 
-    /// <summary>Switches to a new configuration of the cell to which a route leads.</summary>
+    /// <summary>Switches the given route to a new configuration of its cell.</summary>
     public void Adopt(CellRoute route, Configuration configuration)
     {
         foreach (var member in route.Adopt(configuration, _nowMs))
@@ -116,7 +120,7 @@ internal sealed class Gateway
     /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
     public RecordVersion GetFloor(int shard) => _home.Shards.GetFloor(shard);
 
-    /// <summary>Starts a request as soon as it fits into the window. See <see cref="GatewayQueue"/>.</summary>
+    /// <summary>Starts a request as soon as the limit on bytes in flight allows. See <see cref="GatewayQueue"/>.</summary>
     public void Submit(PendingRequest pending)
     {
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
@@ -134,7 +138,7 @@ internal sealed class Gateway
         if (IsPending(pending))
             Abandon(pending, RefusalCode.Cancelled, "The request was cancelled.");
         else
-            pending.RetryAtMs = long.MinValue; // The next tick delivers a delayed result.
+            pending.RetryAtMs = long.MinValue; // If the result is being delayed, deliver it on the next tick.
     }
 
     /// <summary>Completes a get with the result of a later get of the same key, unless it has already completed.</summary>
@@ -144,7 +148,9 @@ internal sealed class Gateway
             Finish(get, result);
     }
 
-    /// <summary>Passes the result of a request that is not pending to <see cref="RequestCompleted"/> and to the caller.</summary>
+    /// <summary>
+    /// Passes a result to <see cref="RequestCompleted"/> and to the caller. The request must not be pending in the gateway.
+    /// </summary>
     public void Deliver(PendingRequest request, in OperationResult result)
     {
         RequestCompleted?.Invoke(request, result);
@@ -227,7 +233,7 @@ internal sealed class Gateway
             case ReplyStatus.Waiting:
                 pending.WaitsUntilDeadline = pending.Operation.Step is not null;
                 pending.RetryAtMs = _nowMs + TransactionLock.MaxWaitMs + _limits.AttemptTimeoutMs;
-                _queue.YieldWindow(pending, _nowMs); // The lock's holder may need the capacity.
+                _queue.YieldWindow(pending, _nowMs); // The request may await a lock whose holder needs this capacity.
                 break;
             default:
                 BackOff(pending);
@@ -245,7 +251,7 @@ internal sealed class Gateway
     /// <param name="suspected">The reachable members that have recently stopped responding.</param>
     public void SetReachable(MemberSet members, MemberSet suspected = default) => SetReachable(_home, members, suspected);
 
-    /// <summary>Updates the reachable and suspected members of the cell to which a route leads.</summary>
+    /// <summary>Updates the reachable and suspected members of the given route's cell.</summary>
     public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected)
     {
         route.SetReachable(members, suspected, _nowMs);
@@ -311,7 +317,7 @@ internal sealed class Gateway
         BackOff(pending);
         // Back off exponentially, because immediate retries would add to the coordinator's overload.
         pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
-        // An attempt that is still in flight at the deadline has an unknown outcome, so a refusal now is more useful.
+        // Refuse now if the retry would start close to the deadline, because a timeout would leave its outcome unknown.
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
         if (
             !pending.MayHaveRun
@@ -328,7 +334,8 @@ internal sealed class Gateway
     private void OnDone(PendingRequest pending, Reply reply)
     {
         // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
-        // Otherwise, another attempt may still succeed, so ignore this reply. The conflict of a Lock's last attempt is final.
+        // Otherwise, another attempt may still succeed, so ignore this reply. As an exception, a lock conflict is final if the
+        // reply belongs to the latest attempt.
         var isLastConflict = reply.Outcome == Outcome.Conflict && reply.Attempt == pending.Attempt;
         var isConditionFailed = reply.Outcome != Outcome.Applied && !isLastConflict;
         if (isConditionFailed && !pending.Operation.IsRead && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
@@ -344,8 +351,8 @@ internal sealed class Gateway
         _queue.StartWaiting(pending.Window, _nowMs);
     }
 
-    // Sends an attempt to the cell that currently serves the key. The request keeps its ID, attempt number, first-attempt ballot
-    // and floor in another cell, because these are what detects an earlier attempt in the moved record.
+    // Sends an attempt to the cell that currently serves the key. If the key has moved, the request keeps its ID, attempt number,
+    // first-attempt ballot and version floor, which the new cell needs to detect that an earlier attempt was applied.
     private void Send(PendingRequest pending)
     {
         if (Router.Select(pending) is var route && route != pending.Route)
@@ -370,7 +377,7 @@ internal sealed class Gateway
         }
         pending.Target = to;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
-        // its attempt had been superseded. Starvation adds only one doubling, so that a retry still fits before the deadline.
+        // its attempt had been superseded. CPU starvation adds only one doubling, so that a retry still fits before the deadline.
         var doublings = Math.Min(pending.TimedOutAttempts + (TimeoutMultiplier > 1 ? 1 : 0), MaxDoublings);
         pending.RetryAtMs = _nowMs + ((long)_limits.AttemptTimeoutMs << doublings) + _jitter.Next(_limits.BackoffMs);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
@@ -403,8 +410,8 @@ internal sealed class Gateway
     {
         if (!pending.Operation.IsRead && _rules.AtMostOnce.CannotExecute(pending.Attempt, pending.FirstAttemptBallot))
         {
-            // Start over as a new request, because a retry would keep an outdated version floor. The new ID keeps late replies
-            // from being mistaken for current ones.
+            // The previous attempt cannot execute. Start over as a new request, because a retry would keep an outdated version
+            // floor. The new ID keeps late replies from being mistaken for current ones.
             _pending.Remove(pending.Id);
             _pending.Add(pending.Id = new RequestId(_gatewayId, ++_lastNumber), pending);
         }
@@ -468,7 +475,7 @@ internal sealed class Gateway
         if (!pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
             Finish(pending, FailureResults.CellUnreachable(pending, Router));
         else
-            _queue.YieldWindow(pending, _nowMs); // The waiting requests would otherwise be refused as busy, which is misleading.
+            _queue.YieldWindow(pending, _nowMs); // Free capacity, or queued requests would be misleadingly refused as busy.
     }
 
     // Schedules a retry after a delay. The retry may go to any coordinator, including those that reported no quorum.

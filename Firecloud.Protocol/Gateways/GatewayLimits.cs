@@ -24,8 +24,8 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
     public long WindowBytes { get; init; } = long.MaxValue;
 
     /// <summary>
-    /// Gets the number of bytes that each principal may have in flight in addition to the window. The default is 1/32 of the
-    /// window.
+    /// Gets the number of bytes that each principal may have in flight beyond the shared limit, <c>WindowBytes</c>. The default
+    /// is 1/32 of that limit.
     /// </summary>
     public long? ReserveBytes { get; init; }
 
@@ -46,7 +46,7 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
     /// </summary>
     public long MaxPendingBytes { get; init; } = long.MaxValue;
 
-    /// <summary>Creates a scheduler with the window and the reserve of these limits.</summary>
+    /// <summary>Creates a request scheduler that enforces these limits on bytes in flight.</summary>
     public RequestScheduler<T> CreateScheduler<T>()
         where T : class, IScheduledRequest => new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues, Pacer);
 }

@@ -8,18 +8,19 @@ namespace Firecloud.Protocol.Gateways;
 /// <param name="refuse">Completes a request that has not started.</param>
 internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> start, RequestCompletedHandler refuse)
 {
-    // A request starts only while this much of its timeout remains, or half of a shorter timeout. A later start would risk an
-    // unknown outcome.
+    // A request starts only if this much time, or half of its timeout if that is less, remains until its deadline. A later start
+    // would risk an unknown outcome.
     private const int MaxExecutionReserveMs = 2500;
 
-    // A sweep visits every waiting request, so a longer queue is swept only at this interval, or when a deadline has passed.
+    // The maximum queue length at which every tick checks all waiting requests for expiry. A longer queue is checked only every
+    // SweepIntervalMs, or when a deadline has passed.
     private const int MaxWaitingForSweepPerTick = 1024;
     private const int SweepIntervalMs = 500;
 
     private readonly List<CellWindow> _windows = [new(limits)];
     private long _bytes;
 
-    /// <summary>Gets the window of the home cell.</summary>
+    /// <summary>Gets the flow control window for requests to the gateway's home cell.</summary>
     public CellWindow HomeWindow => _windows[0];
 
     /// <summary>Gets the number of requests that are waiting or in flight.</summary>
@@ -28,10 +29,12 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     /// <summary>Gets a value indicating whether no request is waiting or in flight, and all capacity is free.</summary>
     public bool IsIdle => Count == 0 && _bytes == 0 && _windows.TrueForAll(window => window.Scheduler.IsIdle);
 
-    /// <summary>Gets a value indicating whether requests are waiting for the window of the home cell.</summary>
+    /// <summary>Gets a value indicating whether requests to the home cell are waiting for capacity.</summary>
     public bool HasBacklog => HomeWindow.Scheduler.WaitingCount > 0;
 
-    /// <summary>Creates the window of another cell. That cell paces the large requests itself.</summary>
+    /// <summary>
+    /// Creates the flow control window for another cell. It does not pace large requests, because that cell does so itself.
+    /// </summary>
     public CellWindow AddWindow()
     {
         _windows.Add(new CellWindow(limits with { Pacer = null }));
@@ -44,7 +47,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     public void Submit(PendingRequest request, CellWindow window)
     {
         request.Window = window;
-        // A full gateway still serves the cells and the principals that have not filled it, up to a hard limit.
+        // Even when the gateway is full, accept requests for cells and principals with a small share of it, up to a hard limit.
         var (scheduler, fullReason) = (window.Scheduler, GetFullReason(HasSmallShare(window) ? 2 : 1));
         var canStart = (fullReason is null || scheduler.WaitingCount > 0) && scheduler.TryStart(request);
         if (!canStart && fullReason is not null && !MayExceedLimits(request))
@@ -70,21 +73,21 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         AddToTotals(request, -1);
     }
 
-    /// <summary>Gives the window capacity of a pending request to the waiting requests.</summary>
+    /// <summary>Stops counting a pending request toward the bytes in flight, so that waiting requests can start.</summary>
     public void YieldWindow(PendingRequest request, long nowMs)
     {
         request.Window.Scheduler.Release(request);
         StartWaiting(request.Window, nowMs);
     }
 
-    /// <summary>Starts the waiting requests that fit into their windows.</summary>
+    /// <summary>Starts as many waiting requests as each cell's flow control window allows.</summary>
     public void StartWaiting(long nowMs)
     {
         for (var i = 0; i < _windows.Count; i++)
             StartWaiting(_windows[i], nowMs);
     }
 
-    /// <summary>Starts the waiting requests that fit into one window.</summary>
+    /// <summary>Starts as many waiting requests as one cell's flow control window allows.</summary>
     public void StartWaiting(CellWindow window, long nowMs)
     {
         // A request can complete while it starts, which calls this method again.
@@ -104,7 +107,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         window.IsStarting = false;
     }
 
-    /// <summary>Refuses a request if it is waiting. The request leaves the queue at the next sweep.</summary>
+    /// <summary>Refuses a request if it is waiting. The request leaves the queue at the next periodic cleanup.</summary>
     public void Refuse(PendingRequest request, in OperationResult refusal)
     {
         if (!request.IsWaiting)

@@ -32,7 +32,10 @@ internal interface IStore
     /// <param name="request">A request that was submitted to this store.</param>
     void Cancel(PendingRequest request);
 
-    /// <summary>Adds a call that consisted of internal requests to the request metrics of a node.</summary>
+    /// <summary>
+    /// Records a client call in the node's request metrics. Use this for calls that run as internal requests, which the metrics
+    /// exclude.
+    /// </summary>
     /// <param name="request">The outcome and the latency of the call.</param>
     void Report(CompletedRequest request);
 }

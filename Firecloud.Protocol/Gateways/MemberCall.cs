@@ -7,7 +7,9 @@ namespace Firecloud.Protocol.Gateways;
 /// member is asked. This class performs no I/O, and its times are milliseconds on a monotonic clock.
 /// </summary>
 /// <typeparam name="TMember">The type of a member's address.</typeparam>
-/// <param name="hedgeDelayMs">The time after which a second member is asked. Each attempt adds this delay.</param>
+/// <param name="hedgeDelayMs">
+/// The time after which a second member is asked. The delay grows by this amount with each attempt.
+/// </param>
 /// <param name="maxHedgeDelayMs">The maximum of that delay.</param>
 internal class MemberCall<TMember>(long hedgeDelayMs, long maxHedgeDelayMs)
     where TMember : class

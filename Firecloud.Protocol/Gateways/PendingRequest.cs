@@ -40,7 +40,10 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
         init => _retryOf = value is { } known ? new(known) : null;
     }
 
-    /// <summary>Gets the write that this request fences, or null. The operation must be <see cref="Operation.Fence"/>.</summary>
+    /// <summary>
+    /// Gets the earlier write with an unknown outcome that this request prevents from being applied later, or null. The operation
+    /// must be <see cref="Operation.Fence"/>.
+    /// </summary>
     public UnknownWrite? Fences { get; init; }
 
     /// <summary>Gets or sets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
@@ -84,7 +87,9 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets a value indicating whether the request is waiting in the gateway's queue.</summary>
     internal bool IsWaiting { get; set; }
 
-    /// <summary>Gets or sets the window to which the request is charged. The gateway's queue sets it on submission.</summary>
+    /// <summary>
+    /// Gets or sets the per-cell flow control window to which the request is charged. The gateway's queue sets it on submission.
+    /// </summary>
     internal CellWindow Window { get; set; } = null!;
 
     internal RequestId Id { get; set; }
@@ -160,7 +165,7 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets the time of the next attempt, or the latest time for delivering a delayed result.</summary>
     internal long RetryAtMs { get; set; }
 
-    /// <summary>Returns the identity of this write after its last attempt.</summary>
+    /// <summary>Returns the data that identifies this write if its outcome is still unknown after the last attempt.</summary>
     internal UnknownWrite ToUnknownWrite() => new(Key, Id, Attempt, FirstAttemptBallot, Floor);
 
     /// <summary>Marks the request as sent. The gateway calls this method before it sends the first attempt.</summary>

@@ -45,7 +45,9 @@ internal sealed record AdminReply(bool Done, string Message)
     public static AdminReply Denied(string reason) => new(false, reason) { IsDenied = true };
 }
 
-/// <summary>Asks a cell to start a pass that deletes the idle commit slots of transactions.</summary>
+/// <summary>
+/// Asks a cell to start deleting idle commit slots, which are the reserved keys that store transaction outcomes.
+/// </summary>
 internal sealed record CleanupRequest;
 
 /// <summary>Requests the status of a node.</summary>

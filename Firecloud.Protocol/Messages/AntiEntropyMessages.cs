@@ -78,7 +78,7 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     /// </summary>
     public IReadOnlyList<Key> Expired { get; init; } = [];
 
-    /// <summary>Gets the scan that found these keys, which waits for the <see cref="RefreshResponse"/>.</summary>
+    /// <summary>Gets the kind of scan that found these keys. That scan waits for the <see cref="RefreshResponse"/>.</summary>
     public RefreshScan Scan { get; init; } = RefreshScan.TooOld;
 
     /// <summary>Gets the ID of the batch, which the response echoes.</summary>
@@ -88,7 +88,7 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     public bool HasMore { get; init; }
 }
 
-/// <summary>The scans with which a replica finds work for the shard owners.</summary>
+/// <summary>The background scans with which a replica finds keys that their shard owners must rewrite.</summary>
 internal enum RefreshScan : byte
 {
     /// <summary>Reports the keys whose records anti-entropy could not copy.</summary>

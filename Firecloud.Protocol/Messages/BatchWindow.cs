@@ -7,17 +7,17 @@ namespace Firecloud.Protocol.Messages;
 /// network delay.
 /// </summary>
 /// <remarks>
-/// On a slow path, waiting for a response would add up to one round trip to every item. The window therefore grows with the
-/// minimum recent response time, which excludes most queueing, as in BBR (Cardwell et al. 2016).
+/// On a high-latency link, waiting for a response would add up to one round trip to every item. The window therefore grows with
+/// the minimum recent response time, which excludes most queueing, as in BBR (Cardwell et al. 2016).
 /// </remarks>
-/// <param name="maxInFlight">The maximum number of batches in flight on a fast path. Must be at least 1.</param>
+/// <param name="maxInFlight">The maximum number of batches in flight on a low-latency link. Must be at least 1.</param>
 internal sealed class BatchWindow(int maxInFlight)
 {
-    // The window grows by one batch per interval of response time, and then also admits one batch per interval while it is full.
-    // Without that pacing, a burst would fill the window, and all later items would wait for the responses to the burst.
+    // The window grows by one batch for every IntervalMs of response time. Once it has grown, a full window still admits one
+    // batch every IntervalMs. Otherwise, a burst would fill the window, and all later items would wait for its responses.
     private const int IntervalMs = 2;
 
-    // A full window admits another batch after this time even on a fast path, because the receiver may have failed.
+    // A full window admits another batch after this time even on a low-latency link, because the receiver may have failed.
     private const int StaleAfterMs = 100;
 
     private const int MaxExtraBatches = 64;

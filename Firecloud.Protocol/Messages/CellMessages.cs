@@ -29,7 +29,7 @@ internal enum CellCommand : byte
     /// <summary>Lets a cell that has lost its state resume with the records that it has. Only that cell executes it.</summary>
     AcceptLoss = 6,
 
-    /// <summary>Prepares a cell that has lost its state for a restore, which <see cref="AcceptLoss"/> ends.</summary>
+    /// <summary>Prepares a cell for a restore after it has lost its state. <see cref="AcceptLoss"/> ends the restore.</summary>
     StartRestore = 7,
 
     /// <summary>Resumes a suspended cell 0 because an operator has confirmed that the cluster has no other cell.</summary>
@@ -57,7 +57,7 @@ internal sealed record CellRequest(CellCommand Command)
 }
 
 /// <summary>Sends a cell's committed map to a member of another cell, which merges it and responds with the result.</summary>
-/// <param name="Sender">The number and the map of the sender's cell.</param>
+/// <param name="Sender">The sender's cell number and cluster map.</param>
 /// <param name="IsResponse">True if the message is a response, to which the receiver must not respond.</param>
 internal sealed record MapUpdate(Placement Sender, bool IsResponse)
 {
@@ -70,7 +70,7 @@ internal sealed record MapUpdate(Placement Sender, bool IsResponse)
 
 /// <summary>Sends committed records of shards that are being moved to a replica of the target cell.</summary>
 /// <param name="ClusterId">The cluster ID in the sender's map.</param>
-/// <param name="MoveEpoch">The epoch in which the source sealed the shards.</param>
+/// <param name="MoveEpoch">The epoch in which the source cell sealed (stopped serving) the shards.</param>
 /// <param name="Nonce">The ID of the message, which the acknowledgement echoes.</param>
 /// <param name="Records">The records in key order, with the versions that they have in the source.</param>
 internal sealed record Ingest(ulong ClusterId, uint MoveEpoch, ulong Nonce, IReadOnlyList<IngestedRecord> Records);

@@ -21,11 +21,11 @@ internal sealed record CellRangeRequest(
 /// <summary>The response to a <see cref="CellRangeRequest"/>. All of its keys were listed in one epoch of the cell.</summary>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="Response">The keys, or the refusal.</param>
-/// <param name="Claims">The cell's roles in that epoch. The absent shards are omitted.</param>
+/// <param name="Claims">The cell's role for each shard in that epoch. Shards with the role Absent are omitted.</param>
 internal sealed record CellRangeResponse(ulong Nonce, RangeResponse Response, IReadOnlyList<ShardClaim> Claims);
 
 /// <summary>The role that a cell had for a shard while it listed keys.</summary>
 /// <param name="Shard">The index of the shard.</param>
 /// <param name="Role">The role of the cell.</param>
-/// <param name="MoveEpoch">The epoch in which the shard was last sealed, which identifies the move.</param>
+/// <param name="MoveEpoch">The epoch in which the shard's latest move began, which identifies that move.</param>
 internal readonly record struct ShardClaim(int Shard, ShardRole Role, uint MoveEpoch);

@@ -13,7 +13,9 @@ internal sealed record ClientRights(bool IsReadOnly, IReadOnlyList<byte[]> Prefi
     /// <summary>The rights of a client that has no known restriction.</summary>
     public static readonly ClientRights Unrestricted = new(IsReadOnly: false, []);
 
-    /// <summary>Returns true if a key, or the name of the lock that it stores, is within the prefixes.</summary>
+    /// <summary>
+    /// Returns true if a key starts with an allowed prefix. For a key that stores a lock, the lock name is checked.
+    /// </summary>
     public bool Covers(Key key)
     {
         for (var i = 0; i < Prefixes.Count; i++)

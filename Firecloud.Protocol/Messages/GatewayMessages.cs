@@ -238,8 +238,9 @@ internal sealed record Reply
     public int DelayMs { get; init; }
 
     /// <summary>
-    /// Gets the version that the coordinator assigned to this attempt before losing its ballot, or none if no such version is
-    /// known, if the status is <see cref="ReplyStatus.Deposed"/>. For a completed Lock or Peek operation, gets the read version.
+    /// Gets a version whose meaning depends on the reply. With status <see cref="ReplyStatus.Deposed"/>, it is the version that
+    /// the coordinator assigned to this attempt before losing its ballot, or none if unknown. For a completed Lock or Peek
+    /// operation, it is the version that marks the time of the read.
     /// </summary>
     public RecordVersion AssignedVersion
     {
@@ -254,8 +255,7 @@ internal sealed record Reply
     public int VotesReachable { get; init; }
 
     /// <summary>
-    /// Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/> or
-    /// <see cref="ReplyStatus.Denied"/>.
+    /// Gets the human-readable error message. Set only if the status is Invalid, Denied, Suspended or SlotUnavailable.
     /// </summary>
     public string Reason { get; init; } = "";
 

@@ -22,7 +22,7 @@ internal sealed record MessagePart(byte[] Channel, int Length, int Offset, byte[
 /// <summary>Identifies a batch of published messages.</summary>
 /// <param name="User">The name of the user who published the messages.</param>
 /// <param name="SenderBoot">The boot ID of the node at which the messages were published.</param>
-/// <param name="Sequence">A number that increases with every batch of that run of the node.</param>
+/// <param name="Sequence">A number that increases with every batch until the node restarts.</param>
 internal sealed record PublishBatchId(string User, ulong SenderBoot, ulong Sequence);
 
 /// <summary>Messages that one user has published at a member, sent to another member.</summary>
@@ -45,8 +45,8 @@ internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverB
 internal sealed record PublishAck(int From, PublishBatchId Id, IReadOnlyList<int> Receivers);
 
 /// <summary>
-/// Reports that a member ignored a <see cref="PublishBatch"/>, because the batch named another boot ID or because the member is
-/// still delivering an earlier transmission.
+/// Reports that a member ignored a <see cref="PublishBatch"/>, because the batch was addressed to a different boot ID or because
+/// the member is still delivering an earlier transmission.
 /// </summary>
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Id">The ID of the batch.</param>
@@ -70,13 +70,16 @@ internal enum SubscriptionQueryKind : byte
     PatternsOfUser = 4,
 }
 
-/// <summary>Requests a part of the subscriptions at a member. The requester applies the rights of its client.</summary>
+/// <summary>
+/// Requests information about a member's subscriptions. The requesting node enforces its client's access rights.
+/// </summary>
 /// <param name="Nonce">The ID of the request, which the response echoes.</param>
 /// <param name="Kind">The kind of the result.</param>
 internal sealed record SubscriptionQuery(ulong Nonce, SubscriptionQueryKind Kind)
 {
     /// <summary>
-    /// Gets the user whose pattern subscriptions the query lists, or includes in the subscriber count of a single channel.
+    /// Gets the user whose pattern subscriptions are listed. If the query counts the subscribers of a single channel, this user's
+    /// pattern subscriptions are included.
     /// </summary>
     public string User { get; init; } = "";
 

@@ -26,12 +26,14 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     public bool WithStatistics { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether locks and commit slots are read instead of the keys of users. A client needs admin
-    /// rights for this.
+    /// Gets a value indicating whether reserved keys (locks and transaction commit slots) are read instead of user keys. A client
+    /// needs admin rights for this.
     /// </summary>
     public bool ReadsReservedKeys { get; init; }
 
-    /// <summary>Gets the shards whose keys and cells a partial backup omits. A client needs admin rights for this.</summary>
+    /// <summary>
+    /// Gets the shards that a partial backup skips, so that their cells need not respond. A client needs admin rights for this.
+    /// </summary>
     public ShardSet MissingShards { get; init; }
 
     /// <summary>Gets a value indicating whether the replicas pace the read as bulk work, which suits an export.</summary>
@@ -64,12 +66,14 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 /// <param name="Keys">The sum of <see cref="KeyTotals.Keys"/> over one replica per cell.</param>
 /// <param name="Expiring">The sum of <see cref="KeyTotals.Expiring"/> over the same replicas.</param>
 /// <param name="IsCurrent">
-/// True if the replicas of a quorum of each cell had the same values and no locks. The counts then include every write that
+/// True if, in each cell, a quorum of replicas had the same values and no locks. The counts then include every write that
 /// completed before the read.
 /// </param>
 internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Keys, long Expiring, bool IsCurrent)
 {
-    /// <summary>Gets a value indicating whether the source and the target of a move may both have counted a key.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a moving key may have been counted by both its source and its target cell.
+    /// </summary>
     public bool HasDuplicates { get; init; }
 }
 
@@ -122,17 +126,20 @@ internal sealed record RangePageRequest(
     /// <summary>Gets a value indicating whether keys and bounds are ordered by hash bucket (<see cref="LeafOrder"/>).</summary>
     public bool InLeafOrder { get; init; }
 
-    /// <summary>Gets the component that receives the page.</summary>
+    /// <summary>Gets the component that receives the requested page of records.</summary>
     public PageReader Reader { get; init; } = PageReader.Client;
 
     /// <summary>Gets the shards whose records count towards the limits of the page, but are omitted from it.</summary>
     public ShardSet SkippedShards { get; init; }
 
-    /// <summary>Gets the <see cref="RangePage.Hash"/> of the records that the reader already has, or null.</summary>
+    /// <summary>
+    /// Gets the <see cref="RangePage.Hash"/> of the records that the reader already has from another replica, or null. A replica
+    /// with identical records omits them.
+    /// </summary>
     public UInt128? LeadHash { get; init; }
 }
 
-/// <summary>The component that requests a page. The pages of all readers except <see cref="Client"/> are paced.</summary>
+/// <summary>The component that requests a page of records. Replicas throttle all readers except <see cref="Client"/>.</summary>
 internal enum PageReader : byte
 {
     /// <summary>The range read of a client.</summary>
@@ -180,10 +187,13 @@ internal sealed record RangePage(
     bool HasMore
 )
 {
-    /// <summary>Gets the totals of the responder's store at the same moment.</summary>
+    /// <summary>Gets the key counts of the responder's store at the time the page was read.</summary>
     public KeyTotals Totals { get; init; }
 
-    /// <summary>Gets a value indicating whether the totals include shards that have moved to another cell.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the responder is still erasing shards that have moved to another cell. The totals then
+    /// include keys of those shards.
+    /// </summary>
     public bool IsErasing { get; init; }
 
     /// <summary>
@@ -220,7 +230,7 @@ internal sealed record RangePage(
 /// <param name="IsTombstone">True if the record marks the key as deleted.</param>
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
 /// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
-// A class, because an array of 1,024 such structs would be allocated on the large object heap.
+// This type is a class, because as a struct, an array of 1,024 entries would be allocated on the large object heap.
 internal sealed record PageEntry(
     Key Key,
     RecordVersion Version,
@@ -237,7 +247,7 @@ internal sealed record PageEntry(
     /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
     public ValueKind ValueKind { get; init; }
 
-    /// <summary>Gets the whole record in a page of <see cref="RangePageContent.Records"/>, otherwise null.</summary>
+    /// <summary>Gets the whole record if <see cref="RangePageContent.Records"/> was requested, otherwise null.</summary>
     public Record? Record { get; private init; }
 
     /// <summary>Creates an entry that contains a whole record.</summary>

@@ -27,7 +27,7 @@ internal enum SnapshotStep : byte
 
 /// <summary>A backup's request to one replica. See docs/internals/backups.md.</summary>
 /// <param name="Step">The action.</param>
-/// <param name="Id">The random ID of the snapshot, for which a replica receives at most one Pause.</param>
+/// <param name="Id">The random ID of the snapshot. A replica receives at most one Pause per ID.</param>
 /// <param name="PauseMs">The timeout of the pause, in milliseconds.</param>
 /// <param name="Interval">The keys to read.</param>
 internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int PauseMs, KeyInterval Interval)

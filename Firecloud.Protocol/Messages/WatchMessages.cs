@@ -59,8 +59,8 @@ internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, Wa
     public const int MaxFilterPrefixes = 64;
 
     /// <summary>
-    /// Gets the prefixes of which a key must have at least one, in addition to <see cref="Prefix"/>. The node neither reads nor
-    /// reports other keys for this watch. An empty list excludes no keys.
+    /// Gets additional key prefixes. A key must match at least one of them, as well as <see cref="Prefix"/>. The node neither
+    /// reads nor reports other keys for this watch. An empty list excludes no keys.
     /// </summary>
     public byte[][] Filter { get; init; } = [];
 

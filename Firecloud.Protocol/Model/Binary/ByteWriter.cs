@@ -162,7 +162,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
             WriteVarint(value.Sequence);
     }
 
-    /// <summary>Writes a version whose member does not have to exist in the writer's configuration.</summary>
+    /// <summary>Writes a version without requiring that its ballot's member index exists in the writer's configuration.</summary>
     public void WriteVersionOfAnyMember(RecordVersion value)
     {
         var memberCount = MemberCount;

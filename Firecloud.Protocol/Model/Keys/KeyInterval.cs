@@ -57,8 +57,8 @@ internal sealed record KeyInterval(byte[] Start, byte[]? End)
         : Intersect(new(other.End, null));
 
     /// <summary>
-    /// Returns the part of this interval up to and including a key in the read direction, or the whole interval if the key is
-    /// null.
+    /// Returns the part of this interval that a read in the given direction covers up to and including a key. Returns the whole
+    /// interval if the key is null.
     /// </summary>
     public KeyInterval Through(Key? last, bool isReverse) =>
         last is not { } key ? this
