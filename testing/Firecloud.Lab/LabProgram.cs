@@ -262,7 +262,7 @@ internal sealed record LabArguments
     /// <summary>Gets the number of keys that an endurance run loads before it starts.</summary>
     public int Keys { get; init; } = 1_000_000;
 
-    /// <summary>Gets the number of steps per second of all workloads of an endurance run together.</summary>
+    /// <summary>Gets the total number of steps per second across all workloads in an endurance run.</summary>
     public int Rate { get; init; } = 75;
 
     public int? Seed { get; init; }

@@ -14,7 +14,9 @@ internal static class RangeMetrics
 
     private const int WatchesPerRun = 20;
 
-    /// <summary>Creates a metric that first grows the store from <paramref name="loadedKeys"/> to the given size.</summary>
+    /// <summary>
+    /// Creates a range-read metric that first grows the store from <paramref name="loadedKeys"/> to <paramref name="keys"/> keys.
+    /// </summary>
     public static Metric Create(Contender contender, int keys, int loadedKeys = 0)
     {
         var metric = Metric.Create<IRangeStore>($"{Spread.Format(keys)} keys", contender, async (store, time) =>
@@ -29,7 +31,7 @@ internal static class RangeMetrics
         }
     }
 
-    /// <summary>Returns the rows that compare Firecloud with etcd at one number of keys.</summary>
+    /// <summary>Returns the report rows that compare Firecloud with etcd for the given key count.</summary>
     public static Row[] CompareWithEtcd(Metric firecloud, Metric etcd, int keys) =>
         [
             Row.Ratio("ranges", firecloud, etcd, PrefixRead, max: 1),

@@ -29,7 +29,7 @@ internal abstract class RequestLoad(string title)
 
     private long Done => Volatile.Read(ref _done);
 
-    /// <summary>Creates the metric for the successful requests per second and the errors.</summary>
+    /// <summary>Creates a metric that reports this load's successful requests per second and its error count.</summary>
     public Metric ToMetric(Contender contender) => Metric.Create<IRespStore>(title, contender, async (store, time) =>
         {
             var (before, doneBefore) = (await ReadCountersAsync(store.Ports[0]), Done);

@@ -16,7 +16,10 @@ internal sealed class TransferLoad(IReadOnlyList<ITransferClient> clients, int a
 
     private readonly string[] _keys = [.. Enumerable.Range(0, accounts).Select(i => $"bank-{accounts}/{i}")];
 
-    /// <summary>Returns the rows that compare the transfers of two stores, and check for starvation and lost updates.</summary>
+    /// <summary>
+    /// Returns the report rows for the transfer benchmark: the throughput ratio between two stores, and checks that detect
+    /// starved clients and lost updates.
+    /// </summary>
     public static Row[] Compare(Contender firecloud, Contender other, int accounts, double? minRatio = null)
     {
         var (measured, reference) = (CreateMetric(firecloud, accounts), CreateMetric(other, accounts));
@@ -42,7 +45,7 @@ internal sealed class TransferLoad(IReadOnlyList<ITransferClient> clients, int a
 
     private Task CreateAccountsAsync() => ForEachAccountAsync((client, key) => client.SetAsync(key, InitialBalance));
 
-    // Each client has one transfer in flight. The start is not measured, because all clients begin simultaneously.
+    // Each client has one transfer in flight. The ramp-up period is not measured, because all clients start in one burst.
     private async Task<Sample> RunAsync(TimeSpan time)
     {
         var (clock, rampUp, failures, total) = (Stopwatch.StartNew(), time / 4, 0, 0L);

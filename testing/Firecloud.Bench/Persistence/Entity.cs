@@ -10,7 +10,8 @@ namespace Firecloud.Bench.Persistence;
 internal sealed class Entity(string id, TaskCompletionSource<long> recovered) : UntypedPersistentActor
 {
     /// <summary>
-    /// The length of the ID prefix that does not affect the events' content, so that events can be copied to other IDs.
+    /// The number of leading characters of an entity ID that do not affect its events. Events can therefore be copied between
+    /// entities whose IDs differ only in those characters.
     /// </summary>
     public const int IgnoredIdLength = 16;
 
@@ -71,10 +72,10 @@ internal sealed class Entity(string id, TaskCompletionSource<long> recovered) : 
         return tag is null ? bytes : new Tagged(bytes, new[] { tag });
     }
 
-    /// <summary>Makes the entity persist one atomic write after another until it reaches either limit.</summary>
+    /// <summary>A command that makes the entity repeat atomic writes until it reaches the event limit or the end time.</summary>
     internal sealed record Write(int EventsPerWrite, long MaxEvents, long EndTimestamp, string? Tag)
     {
-        /// <summary>Gets the source of the number of acknowledged events.</summary>
+        /// <summary>Gets the completion source that receives the number of acknowledged events.</summary>
         public TaskCompletionSource<long> Result { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
     }
 }

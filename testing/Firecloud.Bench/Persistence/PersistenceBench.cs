@@ -25,7 +25,7 @@ internal static class PersistenceBench
     private const string EventsPerSecond = "events per second";
     private const string Milliseconds = "median time, ms";
 
-    // The keys of the other entities, whose IDs are random, lie on both sides of this entity's keys.
+    // This ID sorts in the middle of the random IDs, so that other entities' keys surround this entity's keys.
     private const string RecoveredId = "80000000000000000000000000000000";
 
     private static readonly string ReplayedId = CreateId();

@@ -31,7 +31,9 @@ internal sealed record Metric(string Title, Contender Contender, Func<object, Ti
     /// </summary>
     public int Stage { get; init; }
 
-    /// <summary>Gets a value indicating whether the metric is too slow or has too lasting an effect to be repeated.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the metric is measured only once, because it is slow or has lasting side effects.
+    /// </summary>
     public bool RunsOnce { get; init; }
 
     /// <summary>Gets the function that loads the metric's data before it is measured, or null if there is none.</summary>

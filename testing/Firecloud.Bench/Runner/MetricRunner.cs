@@ -24,7 +24,7 @@ internal sealed class MetricRunner(StoreManager stores, Plan plan)
             var clusters = stage.GroupBy(metric => metric.Contender.Cluster).ToList();
             foreach (var cluster in clusters)
                 await PrepareAsync(cluster, stop);
-            // Resuming a cluster takes seconds, so its metrics run together.
+            // Resuming a paused cluster takes seconds, so all metrics of one cluster run consecutively.
             var order = (stores.PausesIdleStores ? clusters.SelectMany(cluster => cluster) : stage).ToList();
             for (var round = 1; round <= plan.Rounds; round++)
             {
@@ -70,7 +70,7 @@ internal sealed class MetricRunner(StoreManager stores, Plan plan)
         }
         catch (Exception e) when (!stop.IsCancellationRequested)
         {
-            // An error invalidates the rows of this metric, even during the warm-up. The other rows remain useful.
+            // An error, even during the warm-up, invalidates only the report rows that use this metric.
             PrintLine($"{metric.Contender.Title}: {metric.Title} failed: {e}");
             _samples[metric].Add([]);
             return [];

@@ -9,7 +9,7 @@ internal sealed record PageSection(string Page, string Name)
 {
     private string FullPath => Path.Combine(Command.Root, Page);
 
-    /// <summary>Returns a section of the page of benchmark results.</summary>
+    /// <summary>Returns the named section of the benchmark results page.</summary>
     public static PageSection OfResults(string name) => new("docs/benchmarks/results.md", name);
 
     public string Read()

@@ -2,7 +2,7 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Runner;
 
-/// <summary>The result of comparing a row with its target.</summary>
+/// <summary>The result of comparing a report row's measured value with its performance target.</summary>
 internal enum Verdict
 {
     NoTarget,
@@ -19,7 +19,7 @@ internal enum Verdict
 /// <summary>Evaluates and formats the rows of a benchmark.</summary>
 internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric, List<Sample>> samples, string conditions)
 {
-    /// <summary>Gets the description of the command, the commit and the machine.</summary>
+    /// <summary>Gets a description of the benchmark conditions: the command, the Git commit and the machine.</summary>
     public string Conditions => conditions;
 
     public bool HasPassed => !rows.Any(row => Judge(row) is Verdict.Missed or Verdict.Invalid);

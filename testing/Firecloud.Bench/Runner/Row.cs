@@ -12,7 +12,7 @@ internal sealed record Row(string Id, Series Measured, Series? Reference = null)
     /// <summary>Gets the highest acceptable median of the ratio, or of the quantity if there is no ratio.</summary>
     public double? Max { get; init; }
 
-    /// <summary>Gets a value indicating whether the target applies to every round instead of the median.</summary>
+    /// <summary>Gets a value indicating whether every repetition, and not just the median, must stay within the limits.</summary>
     public bool AppliesToEveryRound { get; init; }
 
     /// <summary>Gets a value indicating whether the row was created by <see cref="Check"/>.</summary>

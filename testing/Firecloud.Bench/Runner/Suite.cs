@@ -12,7 +12,9 @@ internal sealed record Plan(int Rounds, double Seconds, double WarmSeconds)
     /// <summary>Gets the number of keys, or 0 if the suite has no such parameter.</summary>
     public int Keys { get; init; }
 
-    /// <summary>Gets a value indicating whether nodes keep their data in memory, or null if the suite has no choice.</summary>
+    /// <summary>
+    /// Gets a value indicating whether nodes keep their data in memory, or null if the suite has no such option.
+    /// </summary>
     public bool? InMemory { get; init; }
 
     /// <summary>Gets the command line, which contains the values of <see cref="Suite.Options"/>.</summary>

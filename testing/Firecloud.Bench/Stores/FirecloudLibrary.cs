@@ -73,7 +73,9 @@ internal sealed class FirecloudLibrary(string hostDll, string[] seeds, IReadOnly
         }
     }
 
-    /// <summary>The code that runs in a <see cref="BuildContext"/>, where it binds to the library of that build.</summary>
+    /// <summary>
+    /// Wraps the client inside a <see cref="BuildContext"/>, so that calls bind to the client library of the measured build.
+    /// </summary>
     private sealed class ClientAdapter(FirecloudClient client)
     {
         private readonly FirecloudClient _transfers = client.WithTimeout(ITransferClient.Timeout);

@@ -26,7 +26,7 @@ internal static class CellsBench
     private const string SlowestCall = "slowest call, ms";
     private const string KeyCount = "keys";
 
-    // All rows share one ID, so that --only cannot skip the shard moves on which the later measurements depend.
+    // All report rows share one ID, so that --only cannot skip the shard moves on which later measurements depend.
     private static IEnumerable<Row> CreateRows(Plan plan)
     {
         const string id = "cells";
@@ -85,7 +85,7 @@ internal static class CellsBench
             [.. Enumerable.Range(0, cluster.Nodes.Count).Select(cluster.Nodes.Node)]
         );
 
-    // Executes the balancer's plan under load. The slowest call is the longest time for which any caller made no progress.
+    // Adds cells and moves shards to them under load. Reports the maximum call latency as a measure of how long callers stalled.
     private static async Task<Sample> GrowAsync(ProcessCells cluster, Workload load)
     {
         await using var library = CreateLibrary(cluster);

@@ -22,7 +22,7 @@ internal static class CollectionsBench
     private const int ElementsPerCommand = 1000;
     private const double MinHashRatio = 0.08;
 
-    // A name and a value together have 40 bytes.
+    // Pads each value so that an element's name and value total 40 bytes.
     private static readonly string Padding = new('v', 20);
     private static readonly int[] SmallerSizes = [10, 100, 300, 1000, 10_000, 100_000];
 
@@ -55,7 +55,7 @@ internal static class CollectionsBench
         ];
     }
 
-    // Each write has a new value, because a write that changes nothing replaces no page.
+    // Each HSET writes a new value, because an unchanged value would skip the cost of rewriting B-tree pages.
     private static Metric CreateHashWrites(int size) =>
         CreateMetric("HSET", size, i => ["HSET", $"hash:{size}", GetName(i), CreateValue()]) with
         {

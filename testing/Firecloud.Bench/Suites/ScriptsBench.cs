@@ -6,7 +6,9 @@ using Firecloud.Bench.Stores;
 
 namespace Firecloud.Bench.Suites;
 
-/// <summary>Measures the cost of atomicity and program order for Redis clients, on four nodes on disk.</summary>
+/// <summary>
+/// Measures the cost of running Redis commands atomically and in the order sent, on four nodes with disk storage.
+/// </summary>
 internal static class ScriptsBench
 {
     public static readonly Suite Suite = new(

@@ -21,7 +21,7 @@ internal sealed class CellLab
     private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(10);
 
-    // The load is light, because twelve nodes nearly saturate two cores, and every wait for a core lengthens the gaps.
+    // Keep the load light, because twelve nodes nearly saturate two cores, and CPU contention inflates the measured downtime.
     private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(100);
 
     private readonly LabNetwork _network;
@@ -88,7 +88,7 @@ internal sealed class CellLab
         _trials.Add(new Trial(name + _current.Note, new Interval(fromUs, _load.NowUs), _current.Outage, _current.HealedUs));
     }
 
-    /// <summary>Kills the nodes and fails the links of an outage. The note is appended to the name of the trial.</summary>
+    /// <summary>Starts an outage by killing its nodes and failing its links. The note is appended to the trial name.</summary>
     public Task InjectAsync(Outage outage, string note = "")
     {
         _current = (outage, note, 0);
@@ -107,7 +107,7 @@ internal sealed class CellLab
         }
     }
 
-    /// <summary>Records that a killed node is not restarted.</summary>
+    /// <summary>Marks a killed node as permanently down, so that healing does not restart it.</summary>
     public void Retire(int node) => _retired.Add(node);
 
     private static async Task RunLoadAsync(
@@ -123,7 +123,7 @@ internal sealed class CellLab
         [
             .. scenario.RedisNodes.SelectMany((node, group) => (CellClient[])[new(group, null), new(group, node)]),
         ];
-        // All .NET callers share one client, so that requests for an unavailable cell could delay the others.
+        // All .NET callers share one client, to reveal whether requests to an unavailable cell delay requests to other cells.
         var library = cells.Client;
         await using var load = new LabLoad(
             [.. clients.Select(ILabClient (c) => c.Node is { } node ? Connect(node) : new LibraryLabClient(library))],
@@ -173,7 +173,7 @@ internal sealed class CellLab
                     )
             );
         }
-        // A selection of a few trials can end before the bank has completed its minimum number of operations.
+        // If only a few trials were selected, the bank workload may still need to reach its minimum operation count.
         (bank.OperationInterval, bank.BackupInterval) = (OperationInterval, OperationInterval);
         await cells.UntilAsync(() => "The bank completed too few operations.", () => Task.FromResult(bank.HasEnoughLoad));
         var (acquisitions, lockViolations) = await locks.StopAsync();

@@ -4,7 +4,7 @@ using Firecloud.Lab.Runs;
 
 namespace Firecloud.Lab.Cells;
 
-/// <summary>A client of a scenario with cells.</summary>
+/// <summary>A client in a multi-cell scenario.</summary>
 /// <param name="Group">The group of shards that contains all keys of the client. See <see cref="ShardGroups"/>.</param>
 /// <param name="Node">The node of a Redis client, or null for a .NET client.</param>
 internal sealed record CellClient(int Group, int? Node)
@@ -22,7 +22,7 @@ internal sealed record Outage(IReadOnlyList<int> Killed, IReadOnlyList<int> Unav
     /// <summary>Gets the directed links that fail.</summary>
     public IReadOnlyList<(int From, int To)> Cut { get; init; } = [];
 
-    /// <summary>Returns true if a client need not be served during the outage.</summary>
+    /// <summary>Returns true if the client's operations are allowed to fail during the outage.</summary>
     public bool Affects(CellClient client) =>
         UnavailableGroups.Contains(client.Group) || (client.Node is { } node && Killed.Contains(node));
 }
@@ -34,7 +34,7 @@ internal sealed record Outage(IReadOnlyList<int> Killed, IReadOnlyList<int> Unav
 /// <param name="HealedUs">The time at which the killed nodes were started and the links were restored, in microseconds.</param>
 internal sealed record Trial(string Name, Interval Time, Outage Outage, long HealedUs);
 
-/// <summary>Collects the results of the scenarios with cells.</summary>
+/// <summary>Collects the results of the multi-cell scenarios.</summary>
 internal sealed class CellReport
 {
     private const double MaxGapMs = 1000;
@@ -52,7 +52,10 @@ internal sealed class CellReport
     /// <summary>Gets the results as a Markdown table with one row per trial.</summary>
     public string Table => LabTables.FormatTable(_rows);
 
-    /// <summary>Measures the clients that a trial must not affect, and the recovery of the others.</summary>
+    /// <summary>
+    /// Adds a trial's results: the recovery time of clients that the outage affects, and any downtime or errors of the other
+    /// clients.
+    /// </summary>
     /// <param name="trial">The trial.</param>
     /// <param name="clients">The clients, ordered by client index.</param>
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
@@ -74,7 +77,7 @@ internal sealed class CellReport
                 );
                 continue;
             }
-            // A gap that began in the previous trial counts in full.
+            // Measure downtime from the client's last success, even if that success preceded this trial.
             var previous = samples.LastOrDefault(s => s.Client == index && s.IsDone && s.ReturnUs < from)?.ReturnUs ?? from;
             var gapMs = GapAnalyzer.Between(done, previous, to).Max(gap => gap.Length) / 1000.0;
             gaps.Add((gapMs, client.Name));

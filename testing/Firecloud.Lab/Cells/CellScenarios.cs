@@ -15,7 +15,7 @@ namespace Firecloud.Lab.Cells;
 /// <param name="Name">The prefix of the scenario's log files and messages.</param>
 /// <param name="Cells">The number of initial cells. The other nodes are spares.</param>
 /// <param name="Settings">Additional HOCON for all nodes.</param>
-/// <param name="RedisNodes">The node of the Redis client of each group of shards.</param>
+/// <param name="RedisNodes">For each shard group, the node to which its Redis client connects.</param>
 /// <param name="PrepareAsync">The steps that run before the load starts.</param>
 /// <param name="RunAsync">The trials.</param>
 internal sealed record CellScenario(
@@ -27,13 +27,13 @@ internal sealed record CellScenario(
     Func<CellLab, Task> RunAsync
 );
 
-/// <summary>Defines, selects and runs the scenarios with cells.</summary>
+/// <summary>Defines, selects and runs the multi-cell scenarios.</summary>
 internal static class CellScenarios
 {
     private const int CellCount = 3;
     private const string Growth = "growth";
 
-    // These settings shorten only the pauses between the steps. The timeouts that decide availability keep their defaults.
+    // These settings shorten only the delays between shard move steps. Timeouts that affect availability keep their defaults.
     private const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 500 ms";
     private const string FastBalancer =
         FastMoves + "\nfirecloud { advanced.control.move-interval = 1 s, control.replace-after = 10 s }";
@@ -129,8 +129,8 @@ internal static class CellScenarios
         }
     }
 
-    // The moving shards visit the cells in turn, so each fault hits each cell once. The order of the steps rotates with the
-    // fault.
+    // For each fault, moves the shards from cell to cell in a cycle, so that the fault hits each cell once. The move step at
+    // which the fault is injected varies with both the cell and the fault.
     private static async Task InterruptMovesAsync(CellLab lab, IReadOnlyList<string> names)
     {
         foreach (var (index, fault) in Faults.Index().Where(fault => names.Contains(fault.Item.Name)))

@@ -4,8 +4,8 @@ using Firecloud.Client;
 namespace Firecloud.Lab.Cells;
 
 /// <summary>
-/// Writes each key of the moving shards once and reads it only at the end. Unlike the keys of the other clients, these keys are
-/// never pulled on demand or overwritten, so they reveal a record that the background copy has missed.
+/// Writes keys in the moving shards once each, and reads them only at the end. No request overwrites these keys or makes the
+/// target cell fetch them on demand, so they reveal any record that a move's background copy has missed.
 /// </summary>
 internal sealed class Ledger(FirecloudClient client) : IAsyncDisposable
 {
@@ -21,7 +21,9 @@ internal sealed class Ledger(FirecloudClient client) : IAsyncDisposable
     /// <summary>Gets the number of acknowledged writes.</summary>
     public int Count => _acknowledged.Count;
 
-    /// <summary>Writes enough keys to make a copy take some time, and continues to write in the background.</summary>
+    /// <summary>
+    /// Writes enough keys that copying the shards takes noticeable time, and then keeps writing in the background.
+    /// </summary>
     public async Task StartAsync(TimeSpan timeout)
     {
         await Parallel.ForAsync(0, InitialKeys, Bulk, async (i, _) => await WriteAsync(i, BulkTimeout));

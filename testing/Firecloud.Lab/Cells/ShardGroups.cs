@@ -10,7 +10,9 @@ namespace Firecloud.Lab.Cells;
 /// </summary>
 internal static class ShardGroups
 {
-    /// <summary>The number of the group that moves from cell to cell. It contains the contended lock.</summary>
+    /// <summary>
+    /// The index of the shard group that moves between cells. It contains the key that lock clients compete for.
+    /// </summary>
     public const int Moving = 3;
 
     private const int Shards = 256;

@@ -33,7 +33,7 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     /// <summary>Gets the time between the starts of two operations of a client.</summary>
     public TimeSpan OperationInterval { get; init; } = TimeSpan.FromMilliseconds(5);
 
-    /// <summary>Gets the function that returns the key that a client, given by its index, uses for a key name.</summary>
+    /// <summary>Gets the function that maps a client index and a key name to the key that the client uses.</summary>
     public Func<int, string, string> MapKey { get; init; } = (_, name) => name;
 
     /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>

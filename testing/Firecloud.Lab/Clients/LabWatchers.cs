@@ -45,7 +45,7 @@ internal sealed class LabWatchers : IAsyncDisposable
     }
 
     /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
-    /// <param name="requiresKeys">Whether it is a violation if the writers have left no key.</param>
+    /// <param name="requiresKeys">True to report a violation if no key exists after the writers have stopped.</param>
     /// <returns>
     /// The number of change events, the number of events that warned of missed changes, and a description of each violation.
     /// </returns>

@@ -88,7 +88,7 @@ internal sealed record Session(string Key, string Value, TimeSpan TimeToLive, Da
 /// <summary>Checks that each acknowledged job is delivered once, and that no refused job is delivered.</summary>
 internal sealed class QueueChecker
 {
-    // The undelivered jobs, with the time of their acknowledgment or DateTime.MaxValue.
+    // Maps each undelivered job to the time its push was acknowledged, or to DateTime.MaxValue if delivery is not required.
     private readonly ConcurrentDictionary<long, DateTime> _waiting = [];
     private long _lastJob;
 

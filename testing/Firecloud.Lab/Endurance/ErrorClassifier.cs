@@ -12,7 +12,7 @@ internal static partial class ErrorClassifier
 
     private static readonly TimeSpan Grace = TimeSpan.FromSeconds(2);
 
-    // The errors that unavailability can cause. Any other error, such as a denied permission, is never explained.
+    // The errors that unavailability can cause. No injected fault accounts for other errors, such as a denied permission.
     private static readonly string[] AvailabilityErrors =
     [
         "no connection",
@@ -24,7 +24,7 @@ internal static partial class ErrorClassifier
         "TimedOut",
     ];
 
-    /// <summary>Returns an event for every line of a node's output that is not an informational log entry.</summary>
+    /// <summary>Converts a line of node output to a warning event, or returns null for an informational log entry.</summary>
     public static RunEvent? ParseWarning(int node, string line)
     {
         var match = LogEntry().Match(line);
@@ -39,7 +39,7 @@ internal static partial class ErrorClassifier
         return new RunEvent(at, at, EventKind.Warning, source, text) { Nodes = [node] };
     }
 
-    /// <summary>Returns the first of the faults and conditions that coincides with an error and permits it, or null.</summary>
+    /// <summary>Returns the first fault or condition that coincides with an error and could have caused it, or null.</summary>
     public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
         causes.FirstOrDefault(cause => error.To >= cause.From && error.From - cause.To <= Grace && Permits(cause, error));
 
@@ -63,7 +63,7 @@ internal static partial class ErrorClassifier
         && (
             cause.Source == NoQuorum
             || error.Nodes.Any(cause.Nodes.Contains)
-            // A write that is in flight when the owner of its key fails can end as unknown at any node.
+            // If a key's owner fails, in-flight writes can have an unknown outcome, whichever node received them.
             || (code is "Unknown" or "UNKNOWN" && cause.Nodes.Contains(Master))
         );
 

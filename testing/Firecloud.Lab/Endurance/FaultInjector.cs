@@ -36,8 +36,8 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
     private readonly Stopwatch _clock = Stopwatch.StartNew();
 
     /// <summary>
-    /// Plans rounds that each contain every kind of fault. A restart would hide a leak, so node 1 is never restarted, and the
-    /// master only in the first quarter of the rounds.
+    /// Schedules the faults in rounds, each of which contains every kind of fault. A restart would hide a resource leak, so node
+    /// 1 is never restarted, and the master is restarted only in the first quarter of the rounds.
     /// </summary>
     public static IEnumerable<PlannedFault> Plan(int seed, TimeSpan duration)
     {
@@ -83,7 +83,9 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
         }
     }
 
-    /// <summary>Adds a cell and removes it early in the run, so that the remaining measurements are comparable.</summary>
+    /// <summary>
+    /// Adds a cell and removes it again. Both happen early in the run, so that shard moves do not distort later measurements.
+    /// </summary>
     public async Task MoveAsync()
     {
         await UntilAsync(duration / 20);

@@ -9,7 +9,7 @@ namespace Firecloud.Lab.Endurance;
 /// <param name="cluster">The cluster.</param>
 /// <param name="client">The .NET client that lives as long as the run.</param>
 /// <param name="log">The log of the run.</param>
-/// <param name="rate">The number of steps per second of all workloads together.</param>
+/// <param name="rate">The total number of steps per second across all workloads.</param>
 /// <param name="end">A token that is canceled when the load ends.</param>
 internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, RunLog log, int rate, CancellationToken end)
 {
@@ -75,7 +75,7 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
         return result;
     }
 
-    /// <summary>Runs and records calls of the .NET client whose duration is not a latency.</summary>
+    /// <summary>Runs .NET client calls and records their outcome, but excludes them from the latency statistics.</summary>
     /// <returns>True if the calls have succeeded.</returns>
     public async Task<bool> CallAsync(string workload, Func<Task> calls) =>
         (await RunAsync(workload, null, () => LabResult.OfAsync(calls), isTimed: false)).Error is null;

@@ -50,7 +50,8 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
     ];
 
     /// <summary>
-    /// Compares the medians of the second and the last third of a run. A series without samples does not level off.
+    /// Checks whether the metric has stopped growing, by comparing its medians in the middle and last thirds of the run. A series
+    /// without samples fails the check.
     /// </summary>
     public (double Middle, double Last, bool LevelsOff) Judge(IReadOnlyList<Measurement> series, DateTime from, DateTime to)
     {

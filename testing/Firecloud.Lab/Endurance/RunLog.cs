@@ -6,7 +6,7 @@ namespace Firecloud.Lab.Endurance;
 
 internal enum EventKind
 {
-    /// <summary>The load starts. The event lasts until its planned end.</summary>
+    /// <summary>The client load starts. The event's end time is the planned end of the load.</summary>
     Load,
     Progress,
 
@@ -32,7 +32,9 @@ internal enum EventKind
 /// <summary>An event of an endurance run. Times are in UTC, as in the logs of the nodes.</summary>
 internal sealed record RunEvent(DateTime From, DateTime To, EventKind Kind, string Source, string Text)
 {
-    /// <summary>Gets the nodes that a fault takes out of service, the node of a Redis client, or the node that logged.</summary>
+    /// <summary>
+    /// Gets the nodes involved: those that a fault disables, the one that a Redis client uses, or the one that logged a warning.
+    /// </summary>
     public IReadOnlyList<int> Nodes { get; init; } = [];
 }
 

@@ -60,7 +60,7 @@ internal sealed class Sampler(LoadRunner load)
             TaskScheduler.Default
         );
 
-    // Records each second in which the processes of the run compete for the cores, which they would not do on separate machines.
+    // Records each second in which the nodes and clients saturate the CPU, which is an artifact of sharing one machine.
     private Task DetectSaturationAsync()
     {
         var (nodes, previous) = (load.Cluster.Cells.Nodes, _cpu);

@@ -66,7 +66,7 @@ internal sealed class SecureCluster : IAsyncDisposable
 
     public LabNetwork Network { get; }
 
-    /// <summary>Gets the nodes, and a client with the member secret.</summary>
+    /// <summary>Gets the cluster's node processes, together with a client that authenticates with the member secret.</summary>
     public ProcessCells Cells { get; }
 
     /// <summary>Starts the members, but not the spares.</summary>
@@ -123,7 +123,7 @@ internal sealed class SecureCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Starts the members that are not running, and waits until each member serves and sees all members vote.</summary>
+    /// <summary>Starts any stopped members, and waits until each member is serving and reports all members as voting.</summary>
     public async Task RecoverAsync()
     {
         for (var node = 0; node < Members; node++)

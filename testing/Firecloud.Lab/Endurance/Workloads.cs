@@ -133,7 +133,8 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
         });
     }
 
-    // Most sessions are abandoned, so that the nodes must remove them. The values are large, so that the stores keep compacting.
+    // Simulates user sessions with expiring keys. Most keys are left to expire, so that the nodes must remove them. The values
+    // are large, so that the stores keep compacting.
     private async Task UseSessionsAsync(int node, TimeSpan interval, Random random)
     {
         await using var client = load.CreateClient(Sessions, node);
@@ -299,13 +300,13 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             if (held is null)
                 return;
             Check(Locks, _lock.Acquire(held.FencingToken, held.Lost));
-            // Some holders outlast their first lease.
+            // Sometimes hold the lock long enough that its lease must be renewed.
             await Task.Delay(random.Next(random.Next(8) == 0 ? 5000 : 50), held.Lost)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             _lock.Release(held.FencingToken);
         });
 
-    // Each connection leaves some state behind, which the node must release.
+    // Opens a connection and closes it without ending its WATCH, MULTI or subscription, so that the node must clean up.
     private async Task ConnectAsync(Random random)
     {
         var name = $"{Prefix}connection/{random.Next()}";
@@ -354,7 +355,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
                 else if (key.StartsWith(AccountPrefix, StringComparison.Ordinal))
                     balances.Add(value);
                 if (index % 1000 == 0)
-                    await Task.Delay(1); // The clients share the thread pool with this loop.
+                    await Task.Delay(1); // Yield, so that this loop does not starve the clients of pool threads.
             }
             _bank.AddBalances(BankChecker.Backups, balances);
         }

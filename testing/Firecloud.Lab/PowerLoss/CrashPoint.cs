@@ -1,6 +1,8 @@
 namespace Firecloud.Lab.PowerLoss;
 
-/// <summary>An activity during which the power fails. A new cluster can go through the values in declaration order.</summary>
+/// <summary>
+/// An activity during which the power fails. The values are declared in an order in which a new cluster can encounter them.
+/// </summary>
 internal enum CrashPoint
 {
     DirectoryCreation,
@@ -16,7 +18,7 @@ internal enum CrashPoint
     BlobFile,
     RecycledLog,
 
-    /// <summary>A batch overwrites old batches in a recycled log.</summary>
+    /// <summary>A write batch overwrites old data in a recycled write-ahead log file.</summary>
     LogOverwrite,
     Compaction,
 

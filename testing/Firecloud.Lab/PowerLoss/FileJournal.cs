@@ -48,7 +48,10 @@ internal sealed class FileJournal : IDisposable
     /// <summary>Gets the number of operations so far, which serves as the clock of the simulation.</summary>
     public static int Position => journal_count();
 
-    /// <summary>Resolves imports in the global scope, because an import from libc would bypass a preloaded library.</summary>
+    /// <summary>
+    /// Resolves P/Invoke calls against the process's global symbols, because binding directly to libc would bypass the preloaded
+    /// library that records file operations.
+    /// </summary>
     public static void Install()
     {
         foreach (var assembly in new[] { typeof(FileJournal).Assembly, typeof(DurableFiles).Assembly })

@@ -1,5 +1,6 @@
-// A round runs past its crash point. The crash is then placed at a position of the journal, and the files and the acknowledged
-// writes are rolled back to that position. This hits short windows exactly, and one process can simulate any number of crashes.
+// The cluster first runs past the intended crash point. A position in the file operation journal is then chosen as the moment of
+// the crash, and the files and the acknowledged writes are rolled back to it. A crash can therefore hit even a very short time
+// window, and one process can simulate any number of crashes.
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Files;
@@ -33,7 +34,7 @@ internal sealed class PowerLossCluster
     // The only member that may lose its store. The other members form a quorum.
     private readonly int _victim;
 
-    // The journal positions of this round at which the nodes were started, each store was open, and all members voted.
+    // The file journal positions at which, in this round, the nodes started, each store was open, and all members could vote.
     private int _started;
     private int[] _opened = [];
     private int _ready;
@@ -49,7 +50,9 @@ internal sealed class PowerLossCluster
         _victim = random.Next(_nodes.Count);
     }
 
-    /// <summary>Gets the probability that the nodes are killed at a crash point before they lose power there.</summary>
+    /// <summary>
+    /// Gets the probability that a crash only kills the processes, which postpones the power loss to a later round.
+    /// </summary>
     public double KillRate { get; init; }
 
     private IEnumerable<int> Members => Enumerable.Range(0, _nodes.Count);
@@ -61,7 +64,7 @@ internal sealed class PowerLossCluster
         for (var round = 0; round < MaxRoundsPerLoss; round++)
         {
             var operations = await RunRoundAsync(point);
-            // Choose the type of operation first, so that a single rename is as likely as thousands of writes.
+            // Choose the operation type first, so that the crash is as likely to follow a rare rename as any of the many writes.
             var groups = FindPositions(point, operations)
                 .GroupBy(position => (operations[position - 1].Kind, GetFileType(operations[position - 1])))
                 .ToList();
@@ -141,7 +144,8 @@ internal sealed class PowerLossCluster
             StoreDirectory.MarkCorrupt(store, "The test has marked the store.");
     }
 
-    // Recovery would hide the loss of a single store, so the stores are checked in addition to the keys.
+    // Checks that no node has lost its store unexpectedly. Reading keys would not reveal that, because other members restore
+    // them.
     private bool CheckStores(FileJournal journal)
     {
         foreach (var node in Members.Where(node => node != _victim || !_isBootstrapped))
@@ -205,7 +209,7 @@ internal sealed class PowerLossCluster
         }
     }
 
-    // Returns the positions of the journal that directly follow an operation of the activity.
+    // Returns the candidate crash positions: those that directly follow a file operation belonging to the given crash point.
     private IEnumerable<int> FindPositions(CrashPoint point, List<FileOperation> operations)
     {
         var end = operations.Count;
@@ -232,7 +236,7 @@ internal sealed class PowerLossCluster
             CrashPoint.BlobFile => Find(_ready, end, o => o.Matches("*.blob") && o.Kind != FileOperationKind.Delete),
             CrashPoint.RecycledLog => Find(_ready, end, o => o.Matches("*.log") && renamed.Exists(r => r.Path == o.Path)),
             CrashPoint.LogOverwrite => renamed.Where(o => o.Matches("*.log")).SelectMany(FindOverwrites),
-            // Only batches of copied records are this large.
+            // Recognize recovery by its write size, because only batches copied from other members are this large.
             CrashPoint.Recovery => Find(_opened[_victim], _ready, o =>
                 o.Matches($"/node-{_victim}/*.log") && o.Data.Length > 8192
             ),

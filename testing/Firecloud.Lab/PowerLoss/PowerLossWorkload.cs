@@ -30,7 +30,7 @@ internal sealed class PowerLossWorkload(string backupDirectory)
     private readonly List<(string File, int Reported)> _newBackups = [];
     private readonly List<string> _backups = [];
 
-    /// <summary>Gets the journal positions at which backups were reported since the last crash.</summary>
+    /// <summary>Gets the file journal positions at which backups have reported success since the last crash.</summary>
     public IEnumerable<int> BackupReports => _newBackups.Select(backup => backup.Reported);
 
     /// <summary>Gets a value indicating whether any key was written since the last crash.</summary>
@@ -49,7 +49,7 @@ internal sealed class PowerLossWorkload(string backupDirectory)
         _newBackups.Add((summary.File, FileJournal.Position));
     }
 
-    /// <summary>Forgets everything that happened after a position of the journal.</summary>
+    /// <summary>Rolls the expected keys and backups back to the file journal position at which the crash occurred.</summary>
     public void OnCrash(int position, Action<string> count)
     {
         while (_writes.TryDequeue(out var write))

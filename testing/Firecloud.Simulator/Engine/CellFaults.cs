@@ -20,7 +20,9 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
 
     public bool MissesConfigurations(SimNode node) => _missesUntilMs[node.Id] > simulation.NowMs;
 
-    /// <summary>Returns true if an endpoint must not detect that it is isolated, so that it remains a shard owner.</summary>
+    /// <summary>
+    /// Returns true if an isolated endpoint must stay unaware of its isolation, so that it keeps acting as shard owner.
+    /// </summary>
     public bool IsIsolatedUnawares(ISimEndpoint endpoint) => endpoint == _puller && simulation.NowMs < _pullsHeldUntilMs;
 
     public void OnMoveRequested()
@@ -39,7 +41,8 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
     }
 
     /// <summary>
-    /// Lets the member that missed a shard's departure receive configurations again, at a random step of the shard's return.
+    /// Stops withholding configurations from the member that was kept unaware of a shard's move to another cell. This happens at
+    /// a random step while the shard moves back.
     /// </summary>
     public void OnInstalled(Placement placement)
     {
@@ -101,7 +104,7 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
         _pullsHeldUntilMs = 0;
     }
 
-    /// <summary>Chooses the nodes that become healthy. One member of some cells stays disconnected.</summary>
+    /// <summary>Chooses the nodes that are healthy after the fault phase. In some cells, one member stays disconnected.</summary>
     public Predicate<int> ChooseHealthyNodes()
     {
         var disconnected = new List<int>();

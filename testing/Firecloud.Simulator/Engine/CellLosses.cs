@@ -14,7 +14,7 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
     private const int StepIntervalMs = 50;
 
     private readonly SimRandom _random = simulation.Random;
-    private readonly Dictionary<int, long> _givenUpAt = []; // The history timestamp at which each shard's data was given up.
+    private readonly Dictionary<int, long> _givenUpAt = []; // Per shard, the history timestamp of its accepted data loss.
     private readonly HashSet<int> _lostShards = [];
     private int? _affectedCell;
     private long? _acceptedAt;
@@ -33,10 +33,13 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
             Schedule(_random.Next(FaultPhaseMs / 4), Prepare);
     }
 
-    /// <summary>Returns true if an operation ended before any data of its key was given up.</summary>
+    /// <summary>Returns true if an operation completed before the operator accepted any data loss in its key's shard.</summary>
     public bool IsBeforeLoss(ClientOperation operation) => operation.ReturnedAt <= GetGivenUpAt(operation);
 
-    /// <summary>Returns the operations that must be linearizable. Those that overlap a loss have an unknown outcome.</summary>
+    /// <summary>
+    /// Returns the operations that must be linearizable. An operation that was in flight when its shard's data loss was accepted
+    /// is given an unknown outcome.
+    /// </summary>
     public IEnumerable<ClientOperation> SelectLinearizable(IEnumerable<ClientOperation> operations) =>
         operations
             .Where(o => o.CalledAt < GetGivenUpAt(o))
@@ -45,8 +48,8 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
             );
 
     /// <summary>
-    /// Records the shards that the current map assigns to the cell that lost its state. This set can grow if the record of a move
-    /// was lost too.
+    /// Marks as lost every shard that the cluster map assigns to the cell that lost its state. A later map can add shards,
+    /// because the record of a shard move may have been lost too.
     /// </summary>
     public void OnMapChanged()
     {
@@ -65,7 +68,7 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
     private long GetGivenUpAt(ClientOperation operation) =>
         _givenUpAt.GetValueOrDefault(operation.Key.Shard(simulation.Options.Shards), long.MaxValue);
 
-    // The member whose store survives stops first, so that it misses writes and moves.
+    // Chooses a cell and schedules its data loss. If one member is to keep its store, stops it now so that the store gets stale.
     private void Prepare()
     {
         if (simulation.IsHealed)

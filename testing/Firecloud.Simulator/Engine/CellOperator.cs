@@ -88,7 +88,7 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
         }
     }
 
-    // A node with a stalled sync cannot install the epoch of a command that is still in flight, so it is not healthy yet.
+    // A node whose disk sync is stalled cannot install a pending command's configuration, so it does not count as healthy yet.
     private bool HasDeferredEvents(SimNode node) => node.DeferredUntilMs > simulation.NowMs;
 
     private void RequestMove()

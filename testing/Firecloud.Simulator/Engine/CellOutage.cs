@@ -14,7 +14,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
     private const int Callers = 3;
 
     private readonly SimRandom _random = simulation.Random;
-    private readonly ISimEndpoint?[] _callers = new ISimEndpoint?[Callers]; // The endpoint at which each caller waits.
+    private readonly ISimEndpoint?[] _callers = new ISimEndpoint?[Callers]; // Where each caller's operation is pending.
     private int _started;
     private int _outageAt;
     private int _failedCell = -1;
@@ -24,7 +24,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
 
     private int CellCount => cells.Groups.Length;
 
-    /// <summary>Returns the cell of a shard. The pinned shard is in cell 0.</summary>
+    /// <summary>Assigns shards to cells round-robin, starting with the pinned shard (which never moves) in cell 0.</summary>
     public static int GetCell(ClusterMap map, int shard, int cellCount) =>
         (shard + map.Shards.Count - map.PinnedShard) % cellCount;
 
@@ -101,7 +101,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
     private bool IsHealthy(ISimEndpoint endpoint) =>
         _failedCell < 0 || endpoint is not SimNode || endpoint.Group != cells.Groups[_failedCell];
 
-    // Takes one cell down. If the cell is only isolated, it keeps working on the same transactions as the other cells.
+    // Crashes or isolates one cell. An isolated cell keeps processing its side of any cross-cell transactions.
     private void Fail()
     {
         _failedCell = _random.Next(CellCount);
@@ -146,7 +146,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
             )
                 throw new InvariantViolationException($"The {name} failed, although the cells of its keys are healthy.");
             if (!result.Message.Contains($"cell {_failedCell}", StringComparison.Ordinal))
-                throw new InvariantViolationException($"The error of the {name} does not name cell {_failedCell}.");
+                throw new InvariantViolationException($"The {name} failed, but its error omits cell {_failedCell}.");
         }
         ScheduleCall(caller);
     }

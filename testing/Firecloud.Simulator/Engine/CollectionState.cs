@@ -12,7 +12,7 @@ namespace Firecloud.Simulator.Engine;
 /// <param name="ExpiresAt">The expiration time in Unix milliseconds, or 0.</param>
 internal sealed record CollectionState(int[] Elements, long ExpiresAt = 0)
 {
-    /// <summary>The text of a key that holds a string.</summary>
+    /// <summary>The placeholder that the history records when a key holds a string instead of a collection.</summary>
     public const string WrongType = "string";
 
     private const int NameBytes = 10;

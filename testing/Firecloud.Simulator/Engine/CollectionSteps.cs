@@ -5,7 +5,7 @@ using Checked = Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>Creates random operations on collections, each with a specification that does not use the tree code.</summary>
+/// <summary>Creates random collection operations, each with a reference model that is independent of the B-tree code.</summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="type">The type of all collections of the run.</param>
 internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
@@ -13,16 +13,18 @@ internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
     private readonly SimRandom _random = simulation.Random;
     private int _lastElement;
 
-    /// <summary>Gets contents that are stored repeatedly, like those of a key that is copied again and again.</summary>
+    /// <summary>
+    /// Gets fixed collection contents that are written repeatedly, to simulate repeated copies of the same key.
+    /// </summary>
     private CollectionState Repeated => field ??= CreateContents();
 
     private TreeWorkload Workload => simulation.Transactions!.Trees!;
 
-    /// <summary>Returns the history's operation for a read of a whole collection.</summary>
+    /// <summary>Creates the history entry for reading a whole collection.</summary>
     public static Checked.Operation ToGet(Key key, string? text) =>
         new(-1, $"{key}", Checked.OperationKind.Get) { Return = 0, Response = Checked.Response.Read(text) };
 
-    /// <summary>Returns the history's operation for a write of a whole collection.</summary>
+    /// <summary>Creates the history entry for writing a whole collection.</summary>
     public static Checked.Operation ToPut(Key key, string? text) => new(-1, $"{key}", Checked.OperationKind.Put) { Value = text };
 
     public CollectionState CreateContents() => new(CreateElements(_random.Next(6, 16)));
@@ -182,7 +184,8 @@ internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
             CollectionValue.Encode(type, new CollectionState(elements).ToMembers(type))
         );
 
-    // The history does not track when a string expires, so the checker lets any expiration of the key remove a string.
+    // Sets an expiration time on a key. The history stores no expiration time for string values, so if the key holds a string,
+    // the checker allows any of the key's expirations to delete it.
     private CommandStep Expire(Key key)
     {
         var expiresAt = simulation.WallMs + _random.Next(simulation.Options.MaxTimeToLiveMs);

@@ -89,7 +89,8 @@ internal sealed class CommandGenerator(Simulation simulation)
         return command;
     }
 
-    // Redis commands use neither versions nor leases. The checker cannot let a value expire in the middle of a command.
+    // Replaces unsupported operations with a plain put. Redis commands use neither versions nor leases, and only the last
+    // operation may set an expiration time, because the checker cannot model expiration in the middle of a command.
     private Operation ChooseOperation(SimConnection connection, bool isLast)
     {
         var operation = connection.MayWrite ? simulation.Workload.ChooseOperation(connection.Node.Id) : Operation.Get;

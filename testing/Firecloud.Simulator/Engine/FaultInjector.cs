@@ -180,7 +180,7 @@ internal sealed class FaultInjector
         );
     }
 
-    // Returns a uniformly random subset of the first nodes.
+    // Returns a uniformly random subset of the nodes 0 to count - 1.
     private MemberSet DrawNodes(int count) => MemberSet.FromBits((uint)_random.Next(1 << count));
 
     private void Disconnect(Predicate<int> isDisconnectedNode)

@@ -1,8 +1,8 @@
 // Converts the commands of simulated connections into transactions for the serializability checker.
 //
-// The checker knows neither WATCH nor messages, so auxiliary keys express them. A WATCH creates such a key, every write of the
-// watched key deletes it, and a successful EXEC must find it. A command that writes a key and publishes a message replaces the
-// value that the previous message for that key has left in another auxiliary key.
+// The checker models neither WATCH nor published messages, so both are encoded as operations on auxiliary keys. A WATCH creates
+// such a key, every write of the watched key deletes it, and a successful EXEC must find it. To check message order, a command
+// that writes a key and publishes a message replaces the value that the previous such command left in another auxiliary key.
 using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Engine;
@@ -11,7 +11,9 @@ internal static class GroupHistory
 {
     private const string Unchanged = "unchanged";
 
-    /// <summary>Returns the operations that may have taken effect. Only those of done commands have results.</summary>
+    /// <summary>
+    /// Returns the operations that may have taken effect. An operation has a result only if its command succeeded.
+    /// </summary>
     public static IEnumerable<ClientOperation> GetOperations(GroupWorkload workload) =>
         workload
             .Commands.Where(command => command.MayHaveEffect)

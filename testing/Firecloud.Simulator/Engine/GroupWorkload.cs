@@ -43,10 +43,10 @@ internal sealed class GroupWorkload(Simulation simulation)
     private int _lastConnectionId;
     private int _scheduledFinalCount;
 
-    /// <summary>Gets the commands that connections have received, in that order.</summary>
+    /// <summary>Gets the commands that connections have received, in arrival order.</summary>
     public List<SimCommand> Commands { get; } = [];
 
-    /// <summary>Gets the commands whose messages have been delivered, in that order.</summary>
+    /// <summary>Gets the commands whose published messages have been delivered, in delivery order.</summary>
     public List<SimCommand> Published { get; } = [];
 
     /// <summary>Gets the number of occurrences of each <see cref="GroupEvent"/>.</summary>
@@ -57,7 +57,10 @@ internal sealed class GroupWorkload(Simulation simulation)
     /// <summary>Gets the description of a command that kept failing after the cluster had healed, or null.</summary>
     public string? FinalFailure { get; private set; }
 
-    /// <summary>Gets a value indicating whether the cause of <see cref="FinalFailure"/> was a fence.</summary>
+    /// <summary>
+    /// Gets a value indicating whether <see cref="FinalFailure"/> occurred because a connection could not fence an earlier write
+    /// with an unknown outcome.
+    /// </summary>
     public bool IsBlockedByFence { get; private set; }
 
     public void Count(GroupEvent kind, bool hasOccurred = true) => Counts[(int)kind] += hasOccurred ? 1 : 0;
@@ -69,7 +72,7 @@ internal sealed class GroupWorkload(Simulation simulation)
         Count(GroupEvent.Messages);
     }
 
-    /// <summary>Sends a batch with the probability <see cref="SimOptions.PipelineRate"/>.</summary>
+    /// <summary>Sends a batch of commands with probability <see cref="SimOptions.PipelineRate"/>.</summary>
     public void MaybeStart()
     {
         if (!_random.Chance(simulation.Options.PipelineRate))
@@ -77,7 +80,7 @@ internal sealed class GroupWorkload(Simulation simulation)
         ref var slot = ref _connections[_random.Next(MaxConnections)];
         if (slot is not { IsOpen: true })
         {
-            // Only the connections of one node share a group.
+            // Often reuse the same node, because connections can share a command group only if they are on one node.
             var node = _hosts.Count > 0 && _random.OneIn(2) ? _hosts[^1].Node : _random.Pick(simulation.Nodes);
             slot = node.IsUp ? Connect(node, mayWrite: !_random.OneIn(10)) : null;
         }
@@ -99,7 +102,10 @@ internal sealed class GroupWorkload(Simulation simulation)
         );
     }
 
-    /// <summary>Schedules batches that must succeed: one for each pending fence, and one on a new connection.</summary>
+    /// <summary>
+    /// Schedules command batches that must succeed: one on a new connection, and one on each connection that has yet to fence a
+    /// write with an unknown outcome.
+    /// </summary>
     public void ScheduleFinalBatches()
     {
         ScheduleFinalBatch(null, MaxFinalTries);

@@ -1,5 +1,5 @@
-// Checks the invariants that span several cells. StateInvariants does not apply to such runs, because a cell that erases a shard
-// gives up chosen versions on purpose.
+// Checks the invariants that span several cells. StateInvariants does not apply to multi-cell runs, because a cell deliberately
+// erases a shard's chosen versions after the shard has moved away.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -20,7 +20,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     private readonly Dictionary<(Key, uint MoveEpoch), RecordVersion> _ingested = [];
     private readonly uint[] _writtenEpochs = new uint[first.Shards.Count];
 
-    /// <summary>Gets the number of times that a shard has been sealed.</summary>
+    /// <summary>Gets the number of shard moves that have started.</summary>
     public int MoveCount { get; private set; }
 
     /// <summary>Gets the name of the first invariant that was violated, or null if all invariants hold.</summary>
@@ -53,10 +53,13 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         }
     }
 
-    /// <summary>Returns the value that was written with a version, or null. The run needs range reads or a watcher.</summary>
+    /// <summary>
+    /// Returns the value that was written with a version, or null. Values are recorded only in runs with range reads or a
+    /// watcher.
+    /// </summary>
     public byte[]? FindWrittenValue(Key key, RecordVersion version) => _values.GetValueOrDefault((key, version));
 
-    /// <summary>Checks the merge of all committed maps.</summary>
+    /// <summary>Checks the cluster map that results from merging all committed maps.</summary>
     public void OnMapChanged(ClusterMap map)
     {
         for (var shard = 0; shard < _locations.Length; shard++)
@@ -78,7 +81,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     public string? FindDecreasedVersion()
     {
         var done = simulation.Workload.Operations.Where(o => o.HasReturned && !o.Result.Version.IsNone).ToArray();
-        // After an accepted loss, a read can return an older record, but a write must still receive a higher version.
+        // After the operator accepts a data loss, reads may return older versions, but writes must still get higher ones.
         var ordered = Array.FindAll(done, o => o.Operation.Kind == OperationKind.Put || simulation.Cells!.Losses.IsBeforeLoss(o));
         foreach (var earlier in done)
         {
@@ -95,7 +98,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         return null;
     }
 
-    // The target stores all ingested copies of a key under one version, so they must be copies of one record.
+    // Checks that a shard move always sends the same record for a key, because the target cell gives every copy the same version.
     private void CheckIngest(Ingest ingest)
     {
         foreach (var (key, record) in ingest.Records)

@@ -4,12 +4,12 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>Checks that a page of a collection's tree never changes, and that all pages of a key's current tree exist.</summary>
+/// <summary>Checks that a collection's B-tree pages are immutable, and that every page of its current tree exists.</summary>
 internal sealed class PageInvariants(Simulation simulation)
 {
     private readonly Dictionary<Key, Page> _pages = [];
 
-    /// <summary>Gets the keys of all pages that an owner has written.</summary>
+    /// <summary>Gets the keys of all B-tree pages that shard owners have written.</summary>
     public IEnumerable<Key> Pages => _pages.Keys;
 
     public void OnMessageSent(object message)
@@ -23,7 +23,10 @@ internal sealed class PageInvariants(Simulation simulation)
         }
     }
 
-    /// <summary>Checks the roots that a phase has read. Each was current at some time after the phase had started.</summary>
+    /// <summary>
+    /// Checks that the B-tree roots read by a batch of requests (a phase) refer to no page that was deleted before the phase
+    /// started.
+    /// </summary>
     public void OnPhaseCompleted(Phase phase, long startEvent)
     {
         foreach (var ((key, _), result) in phase.Requests.Zip(phase.Results))
@@ -36,7 +39,7 @@ internal sealed class PageInvariants(Simulation simulation)
         }
     }
 
-    /// <summary>Returns the pages of the tree that an operation has read, including any that have been deleted.</summary>
+    /// <summary>Returns the keys of all B-tree pages reachable from the root in a read result, including deleted pages.</summary>
     public List<Key> GetReachable(Key key, in OperationResult read)
     {
         if (read is not { Outcome: Outcome.Applied, Value: [_, ..] } || !ValueKinds.IsTree(read.ValueKind))

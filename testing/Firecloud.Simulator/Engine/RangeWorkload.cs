@@ -7,7 +7,7 @@ namespace Firecloud.Simulator.Engine;
 /// <summary>Starts the random range reads of a simulation run and collects their results.</summary>
 internal sealed class RangeWorkload(Simulation simulation)
 {
-    // One more than the number of rounds that a node runs at a time, so that reads also wait in its queue.
+    // One more than a node's concurrency limit for range reads, so that some reads have to queue.
     private const int MaxConcurrentScans = 4;
 
     // The reads are numbered separately, so that their numbers differ from those of the other operations.
@@ -17,10 +17,12 @@ internal sealed class RangeWorkload(Simulation simulation)
     private readonly List<ClientOperation> _reads = [];
     private readonly SimRandom _random = simulation.Random;
 
-    /// <summary>Gets one completed get for each key that a page covered, whether or not the page returned the key.</summary>
+    /// <summary>
+    /// Gets the range results expressed as gets: one for each key in a result page's interval, even if the page omitted the key.
+    /// </summary>
     public IReadOnlyList<ClientOperation> Reads => _reads;
 
-    /// <summary>Gets or sets a description of the first malformed page, or null if there was none.</summary>
+    /// <summary>Gets or sets a description of the first malformed result page, or null if there was none.</summary>
     public string? Violation { get; set; }
 
     /// <summary>Gets a range read that has not reached the end of its interval, or null if there is none.</summary>

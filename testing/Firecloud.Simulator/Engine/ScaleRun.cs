@@ -10,8 +10,8 @@ namespace Firecloud.Simulator.Engine;
 
 /// <summary>The measurements of a cluster that has been grown and balanced.</summary>
 /// <param name="Nodes">The number of nodes.</param>
-/// <param name="MinShards">The number of shards of the cell that has the fewest.</param>
-/// <param name="MaxShards">The number of shards of the cell that has the most.</param>
+/// <param name="MinShards">The minimum number of shards in any cell.</param>
+/// <param name="MaxShards">The maximum number of shards in any cell.</param>
 /// <param name="Imbalance">The largest deviation of a cell's number of shards from the mean, as a fraction of the mean.</param>
 /// <param name="MessagesPerOperation">All messages that were sent during the load, divided by the number of operations.</param>
 internal sealed record ScaleResult(int Nodes, int MinShards, int MaxShards, double Imbalance, double MessagesPerOperation);
@@ -78,7 +78,7 @@ internal sealed class ScaleRun
         while (cells.Operator.TryAddCell() || cells.Operator.TryBalance() || cells.FindUnfinishedWork() is not null)
             Advance(CommandIntervalMs);
         RunLoad(_keys.Length, _ => Operation.Get);
-        RunLoad(_keys.Length, i => Operation.Put(_keys[i].Bytes)); // The client learns the ballots of all shards.
+        RunLoad(_keys.Length, i => Operation.Put(_keys[i].Bytes)); // Warm up, so the client learns each shard's ballot.
         var before = _simulation.Network.SentCount;
         RunLoad(Operations, i => i % 3 == 0 ? Operation.Put(_keys[i % _keys.Length].Bytes) : Operation.Get);
         var messages = (double)(_simulation.Network.SentCount - before) / Operations;

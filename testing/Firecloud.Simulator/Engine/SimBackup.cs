@@ -32,7 +32,10 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
     public static Phase CreateGets(IEnumerable<Key> keys) =>
         new([.. keys.Select(key => (key, Operation.Get with { ReturnsExpiry = true }))], TimeoutMs);
 
-    /// <summary>Returns the phases of a backup, which must find every page unless it loses its registration.</summary>
+    /// <summary>
+    /// Returns the request phases of a backup. As long as the backup stays registered, garbage collection must not delete any
+    /// B-tree page that it needs.
+    /// </summary>
     public IEnumerable<Phase> Save()
     {
         var verification = SetEntry(expectedEntries: 1);
@@ -49,12 +52,12 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
             yield return phase;
     }
 
-    /// <summary>Returns the phases that add the current contents of the collections to the history.</summary>
+    /// <summary>Returns the request phases that read all collections into the history without registering a backup.</summary>
     public IEnumerable<Phase> ReadUnregistered() => Run(ScanKeys(), ReadCollections(snapshot: null));
 
     /// <summary>
-    /// Returns the phases of a restore, which protects its pages from garbage collection by registering itself or by locking the
-    /// key.
+    /// Returns the request phases of a restore. The restore protects the B-tree pages that it writes from garbage collection,
+    /// either by registering itself or by locking the key.
     /// </summary>
     public IEnumerable<Phase> Restore(SimNode node, Key key)
     {

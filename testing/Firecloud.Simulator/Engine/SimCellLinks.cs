@@ -41,7 +41,7 @@ internal sealed class SimCellLinks
     public static ConfigurationReply CreateHeartbeatResponse(SimNode node) =>
         new(node.Slot, node.Configuration, new SizeLimits(1, 1), node.HasCompleteState);
 
-    /// <summary>Exchanges the first heartbeats without the network, so that a run does not spend its events on them.</summary>
+    /// <summary>Exchanges the first heartbeats directly, bypassing the simulated network to save simulation events.</summary>
     public void Connect()
     {
         UpdateSessions();

@@ -1,8 +1,8 @@
 // A simulated client that watches one key or all keys across cells. WatchCoverage and WatchReader make the decisions, and this
 // class replaces the tasks of FirecloudWatches and CellWatch. The client sometimes stops, and resumes from its last token.
 //
-// The client keeps a copy of the keys. A listing watch takes the values from its events. A watch of only the changes reads a key
-// again after each event, as a cache does. When the moves and the writes have ended, the copy must reach the stored values.
+// The client keeps a local copy of the keys. A watch that lists existing keys takes the values from its events. A changes-only
+// watch rereads a key after each event, as a cache does. After all moves and writes, the copy must converge to the stored values.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -87,7 +87,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
             var request = new WatchRequest(_isExactKey ? Keys[0].Bytes : [], 0, 0, coverage.GetToken(cell));
             _followers.Add(new Follower(cell, new WatchReader(request with { IsExactKey = _isExactKey })));
         }
-        // A server-side watch skips a stalled cell. Simulate this at random, because any cell may appear to be stalled.
+        // A server-side watch does not wait for a stalled cell. Simulate this at random, because any cell may appear stalled.
         var maySkip = _onlyChanges && _skipsStalledCells;
         if (coverage.IsCovered ? coverage.NeedsFullRead : maySkip && coverage.HasUnreportedGap && _random.OneIn(20))
             ReadAll(coverage);

@@ -47,19 +47,25 @@ internal sealed class SimCells
 
     public CellOperator Operator { get; }
 
-    /// <summary>Gets the merge of all maps that any node has installed.</summary>
+    /// <summary>Gets the cluster map that results from merging all maps that any node has installed.</summary>
     public ClusterMap Map { get; private set; }
 
     /// <summary>Gets a value indicating whether every cell has the newest map, and no cell waits for its removal.</summary>
     public bool DoMapsAgree { get; private set; } = true;
 
-    /// <summary>Returns the cell of a node, or chooses the home cell of a client among the cells that exist throughout.</summary>
+    /// <summary>
+    /// Returns the cell to which a node belongs. For a client, chooses a cell to contact first, from those that exist for the
+    /// whole run.
+    /// </summary>
     public SimGroup GetGroup(int endpoint) =>
         endpoint < _cellOfNode.Count ? Groups[_cellOfNode[endpoint]]
         : _options.AddsCells ? Groups[0]
         : Groups[_simulation.Random.Next(Groups.Length - (_options.DrainsLastCell ? 1 : 0))];
 
-    /// <summary>Returns the keys of the run. Only the third key is in the pinned shard, because the others must move.</summary>
+    /// <summary>
+    /// Chooses the keys that the run uses. Normally only the third key is in the pinned shard, which never moves, so that the
+    /// other keys take part in shard moves.
+    /// </summary>
     public Key[] ChooseKeys()
     {
         var (shards, pinned) = (Map.Shards.Count, Map.PinnedShard);
@@ -71,7 +77,7 @@ internal sealed class SimCells
         return keys;
     }
 
-    /// <summary>Handles the first installation of a record, and stops the nodes of a removed cell.</summary>
+    /// <summary>Updates the cluster map when a configuration is first installed, and stops the nodes of removed cells.</summary>
     public void OnInstalled(ConfigurationRecord record)
     {
         if (record.Configuration.Placement is not { Map.ClusterId: not 0 } placement)
@@ -110,7 +116,7 @@ internal sealed class SimCells
         Losses.OnMapChanged();
     }
 
-    /// <summary>Describes a move, a removal or an erasure that is unfinished, or returns null if there is none.</summary>
+    /// <summary>Describes an unfinished shard move, cell removal or shard erasure, or returns null if there is none.</summary>
     public string? FindUnfinishedWork()
     {
         if (!DoMapsAgree || Map.Cells.Count < Groups.Length || Map.Shards.Any(shard => shard.Source is not null))

@@ -9,7 +9,9 @@ namespace Firecloud.Simulator.Engine;
 /// <param name="Operation">The operation.</param>
 internal readonly record struct CommandStep(Key? Key, Operation Operation)
 {
-    /// <summary>Gets the function that converts the result of an operation on a collection, or null for other keys.</summary>
+    /// <summary>
+    /// Gets the function that converts a collection operation's result to a history entry, or null for other operations.
+    /// </summary>
     public Func<OperationResult, Checked.Operation>? ToHistory { get; init; }
 
     /// <summary>Gets the function that creates an operation that depends on the results of earlier steps, or null.</summary>
@@ -38,11 +40,12 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
     /// <summary>Gets the number of operations after which the command aborts, or 0 if it does not.</summary>
     public int AbortsAfter { get; init; }
 
-    /// <summary>Gets a value indicating whether a complete evaluation publishes a message.</summary>
+    /// <summary>Gets a value indicating whether the command publishes a message if it runs to completion.</summary>
     public bool HasMessage { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a script reads undeclared keys even without <see cref="Workspace.WantsHints"/>.
+    /// Gets a value indicating whether a script always fetches an undeclared key's current value as a hint, even if
+    /// <see cref="Workspace.WantsHints"/> is false.
     /// </summary>
     public bool PrefersHints { get; init; }
 
@@ -81,7 +84,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         simulation.Log?.Add($"{simulation.NowMs, 7} {this} starts");
     }
 
-    /// <summary>Records the result of the only operation, which is sent directly to the key's owner.</summary>
+    /// <summary>Records the result of a single-operation command that was sent directly to the key's owner.</summary>
     public void SetDirectResult(in OperationResult result)
     {
         _results.Clear();
@@ -106,7 +109,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         if (result.Message?.Contains("corrupt collection", StringComparison.Ordinal) == true)
             throw new InvariantViolationException($"A collection is corrupt: {this}");
         if (DeliveryCount != (isApplied && HasMessage ? 1 : 0))
-            throw new InvariantViolationException($"The message of the {this} was delivered {DeliveryCount} times.");
+            throw new InvariantViolationException($"The message published by {this} was delivered {DeliveryCount} times.");
         Workload.Count(GroupEvent.RightGuesses, isApplied && _hasGuessed);
         Workload.Count(GroupEvent.PassedWatches, isApplied && Watch is not null);
         Workload.Count(GroupEvent.AbortedCommands, result.Message == LimitExceeded.Message);
@@ -120,7 +123,9 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         );
     }
 
-    /// <summary>Evaluates the command, and returns the phases for which the evaluation waits.</summary>
+    /// <summary>
+    /// Evaluates the command, yielding each batch of requests (phase) that must complete before it can continue.
+    /// </summary>
     public IEnumerable<Phase> Evaluate(Workspace workspace, int timeoutMs)
     {
         Workload.Count(GroupEvent.WrongGuesses, _hasGuessed);
@@ -148,7 +153,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
             while (workspace.TryRun(key, operation, out result) is { } fetch)
             {
                 if (!simulation.IsHealed && simulation.Random.OneIn(operation.IsRead ? 3 : 20))
-                    yield return SimPhaseRunner.Stall; // Lets garbage collection overtake the read.
+                    yield return SimPhaseRunner.Stall; // Gives garbage collection time to delete the B-tree page first.
                 yield return fetch;
             }
             simulation.Transactions!.Trees?.Count(TreeEvent.OvertakenReads, workspace.TreeFailure?.AbsentPage is null ? 0 : 1);

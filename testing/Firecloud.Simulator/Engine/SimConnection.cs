@@ -9,7 +9,7 @@ namespace Firecloud.Simulator.Engine;
 /// single operation directly, and fences a write with an unknown outcome before its next command.
 /// </summary>
 /// <param name="simulation">The simulation run.</param>
-/// <param name="host">The host of the node's groups.</param>
+/// <param name="host">The object that runs the node's command groups.</param>
 /// <param name="id">The ID of the connection in the history.</param>
 /// <param name="mayWrite">True if the user has write rights.</param>
 internal sealed class SimConnection(Simulation simulation, SimGroupHost host, int id, bool mayWrite)
@@ -30,12 +30,15 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
     /// <summary>Gets a value indicating whether a healthy connection has commands without a result.</summary>
     public bool IsPending => _isBusy && IsHealthy;
 
-    /// <summary>Gets the write that the connection must fence before its next command, or null.</summary>
+    /// <summary>
+    /// Gets the write with an unknown outcome that must be fenced (stopped from taking effect later) before the next command, or
+    /// null.
+    /// </summary>
     public UnknownWrite? WriteToFence { get; private set; }
 
     private GroupWorkload Workload => simulation.Transactions!.Groups!;
 
-    /// <summary>Runs a batch after the earlier ones.</summary>
+    /// <summary>Queues a batch of commands to run after this connection's earlier batches.</summary>
     /// <param name="create">Creates the commands when their turn has come.</param>
     /// <param name="finished">Runs when all commands have a result.</param>
     public void Enqueue(Func<List<SimCommand>> create, Action<List<SimCommand>> finished)
@@ -166,7 +169,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         public override void Complete()
         {
             if (HasCompleted)
-                throw new InvariantViolationException($"The pipeline of the {commands[0]} was completed twice.");
+                throw new InvariantViolationException($"The pipeline that starts with {commands[0]} was completed twice.");
             HasCompleted = true;
             completed(this);
         }

@@ -60,7 +60,9 @@ internal sealed class SimGroup
 
     public Configuration GetConfiguration(uint epoch) => _byEpoch[epoch].Configuration;
 
-    /// <summary>Restarts from the only record that is left after the group has lost a quorum of its stores.</summary>
+    /// <summary>
+    /// Resets the configuration history to the given configuration after the group has lost a quorum of its stores.
+    /// </summary>
     public void Reset(ConfigurationRecord first)
     {
         _byEpoch.Clear();

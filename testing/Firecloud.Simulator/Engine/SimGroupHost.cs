@@ -7,7 +7,7 @@ namespace Firecloud.Simulator.Engine;
 /// <summary>Hosts the command groups of one incarnation of a node, like the server's GroupExecutor.</summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="node">The node.</param>
-/// <param name="timeoutMs">The request timeout until the cluster has healed, in milliseconds.</param>
+/// <param name="timeoutMs">The request timeout during the fault phase, in milliseconds.</param>
 internal sealed class SimGroupHost(Simulation simulation, SimNode node, int timeoutMs)
 {
     private readonly int _incarnation = node.Incarnation;
@@ -50,8 +50,8 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
             {
                 Finished = finished,
                 MayStop = false,
-                // Drop replies only for writes that the connection never has to fence, because a simulated loss creates no
-                // UnknownWrite to fence.
+                // Drop replies only for transaction steps, commit slots and B-tree pages. Any other write would have to be fenced
+                // afterwards, which needs an UnknownWrite that a simulated loss does not create.
                 MayLoseReply = request =>
                     request.Operation.Step is not null
                     || TransactionKeys.IsSlot(request.Key.Span)
@@ -72,7 +72,7 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
             if (phase == Phase.Evaluation)
             {
                 var (pipeline, command) = group.Current;
-                command.IsDeferred = pipeline.Commands.Count == 0; // The connection has ended.
+                command.IsDeferred = pipeline.Commands.Count == 0; // An empty pipeline means that its connection has closed.
                 foreach (var wait in command.IsDeferred ? [] : ((SimCommand)command).Evaluate(group.Workspace, TimeoutMs))
                     yield return wait;
             }

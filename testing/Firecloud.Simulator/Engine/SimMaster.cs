@@ -37,7 +37,10 @@ internal sealed class SimMaster
         _maps = new MapExchange(_reconfigurator, boot: (ulong)node.Incarnation << 40, simulation.Rules);
     }
 
-    /// <summary>Gets a value indicating whether the node must tick. In a cell, only the preferred member does so.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the node has configuration work that needs timer ticks. In a multi-cell run, only each
+    /// cell's preferred member does this work.
+    /// </summary>
     public bool IsBusy =>
         _maps is null
             ? _simulation.Options.AllowsReconfiguration && _node.InstalledConfiguration.IsChangeInProgress

@@ -265,7 +265,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         if (!isReplicaPage && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
             return;
         if (!isReplicaPage && message is RangePage)
-            return; // The page was requested before the node restarted.
+            return; // Ignore a range page that was requested before the node restarted.
         if (message is Ingest ingest)
         {
             _replica.OnIngest(ingest, from);
@@ -380,7 +380,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Scheduler.AfterInput();
     }
 
-    /// <summary>Submits several requests as one input.</summary>
+    /// <summary>Submits several requests to the coordinator without flushing its output in between.</summary>
     public void SubmitAll(PendingRequest[] calls)
     {
         Scheduler.BeforeInput();

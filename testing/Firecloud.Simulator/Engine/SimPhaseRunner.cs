@@ -6,20 +6,21 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Runs the state machine of a transaction, a command group or the commit slot cleaner at one endpoint. This runner (the host)
-/// can stall before any request, stop forever, or lose the reply to a write. It also stops when its node crashes.
+/// Runs the state machine of a transaction, a command group or the commit slot cleaner at one endpoint, one batch of requests
+/// (phase) at a time. The runner can stall before any request, stop forever, or lose the reply to a write. It also stops when its
+/// node crashes.
 /// </summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="endpoint">The endpoint whose gateway sends the requests.</param>
 /// <param name="phases">The state machine.</param>
-/// <param name="stopRate">The probability that the host stops before a request, or 0 for a host without faults.</param>
+/// <param name="stopRate">The probability of stopping forever before each request, or 0 to inject no faults.</param>
 internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoint, IEnumerator<Phase> phases, double stopRate)
 {
-    // The frequencies of the other faults, relative to that of a stop.
+    // The probabilities of a stall and of a lost commit reply, as multiples of stopRate.
     private const int StallsPerStop = 5;
     private const int UnknownCommitsPerStop = 8;
 
-    /// <summary>The phase in which the host only waits for a random time.</summary>
+    /// <summary>A phase without requests that makes the runner wait for a random time.</summary>
     public static readonly Phase Stall = new([], 0);
 
     private readonly int _incarnation = endpoint.Incarnation;
@@ -28,16 +29,16 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
     /// <summary>Gets the action that runs after the last phase.</summary>
     public Action? Finished { get; init; }
 
-    /// <summary>Gets a value indicating whether the host can stop although its node is running.</summary>
+    /// <summary>Gets a value indicating whether the runner may abandon its work even though its node has not crashed.</summary>
     public bool MayStop { get; init; } = true;
 
-    /// <summary>Gets the function that selects the writes whose replies the host can lose.</summary>
+    /// <summary>Gets the predicate that selects the writes whose replies may be dropped.</summary>
     public Predicate<PendingRequest> MayLoseReply { get; init; } = _ => true;
 
-    /// <summary>Gets a value indicating whether the host has stopped before the last phase ended.</summary>
+    /// <summary>Gets a value indicating whether the runner has abandoned its work before the last phase ended.</summary>
     public bool HasStopped { get; private set; }
 
-    /// <summary>Gets a value indicating whether the state machine has not finished although its host is healthy.</summary>
+    /// <summary>Gets a value indicating whether the state machine is still running at a healthy endpoint.</summary>
     public bool IsPending => !_isFinished && IsAlive && simulation.Workload.Healthy[endpoint.Id];
 
     private bool IsAlive => !HasStopped && endpoint.Incarnation == _incarnation;

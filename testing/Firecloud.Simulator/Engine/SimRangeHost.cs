@@ -40,7 +40,9 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
         Flush();
     }
 
-    /// <summary>Handles a message from any epoch, because the reader itself must reject the pages of other epochs.</summary>
+    /// <summary>
+    /// Handles a message without checking its epoch, because the range reader itself must reject responses from other epochs.
+    /// </summary>
     /// <returns>False if the message is not addressed to the range reader.</returns>
     public bool TryHandle(int from, object message)
     {

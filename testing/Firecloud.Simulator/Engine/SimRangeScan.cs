@@ -14,7 +14,7 @@ namespace Firecloud.Simulator.Engine;
 /// <param name="simulation">The simulation run.</param>
 /// <param name="workload">The workload that collects the results.</param>
 /// <param name="scan">The request for the first page. Later pages differ only in their interval and their timeout.</param>
-/// <param name="order">The order of the request.</param>
+/// <param name="order">The order in which the keys are read.</param>
 internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload, RangeRequest scan, RangeOrder order)
 {
     private const int PollIntervalMs = 200;
@@ -52,7 +52,7 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
         _node.Ranges!.OnRequest(request, this);
     }
 
-    /// <summary>Checks a page and schedules the next request. A response from a node that was abandoned is ignored.</summary>
+    /// <summary>Checks a result page and schedules the next request. Ignores nodes that the client no longer waits for.</summary>
     public void OnResponse(SimRangeHost host, RangeResponse response)
     {
         if (host != _awaited)
@@ -93,7 +93,7 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
             Fail($"key {entries[next].Key} is repeated, out of order or outside the part of the interval that its page covers");
     }
 
-    // An entry without a value is checked as strictly as one with a value, because its version identifies the written value.
+    // If the entry omits its value, looks the value up by version, so that the entry is checked as strictly as any other.
     private OperationResult ToResult(RangeEntry entry)
     {
         if (scan.WithValues != entry.Value is not null)

@@ -30,12 +30,12 @@ internal sealed class SimReplica
             }
         )
         {
-            KeysPerRefresh = options.Proposer.ThrottleAfterMs == 0 ? 1 : 100, // Only a full batch shows a backlog.
+            KeysPerRefresh = options.Proposer.ThrottleAfterMs == 0 ? 1 : 100, // Size 1 lets batches fill, signaling a backlog.
             RemoteReportDelayMs = 0,
             MaxRemoteReadBytes = options.LargeValueThreshold,
             Stream = options.Stream,
             ChangeLog = options.ChangeLog,
-            // Each call adds 1 ms of processing time.
+            // Each clock read advances the clock by 1 ms, to simulate processing time.
             NowMicros = () => 1000 * node.ClockMs + (_micros += 1000),
         };
         _replica = new Replica(configuration, node.Slot, node.Store, limits, simulation.Random, simulation.Rules);
@@ -62,7 +62,10 @@ internal sealed class SimReplica
     /// <summary>Gets the number of keys for which two replicas stored different values under the same version.</summary>
     public long DivergentKeyCount => _replica.AntiEntropy.DivergenceCount;
 
-    /// <summary>Returns true for a page that this replica has requested. Packets do not name the receiving actor.</summary>
+    /// <summary>
+    /// Returns true if the message is a range page that this replica requested. The nonce decides, because simulated packets do
+    /// not name the receiving actor.
+    /// </summary>
     public bool IsOwnPage(object message) => message is RangePage page && _pageNonces.Contains(page.Nonce);
 
     /// <returns>False if the message is not addressed to the replica.</returns>

@@ -28,7 +28,7 @@ internal enum FailureKind
     /// <summary>Transactions waited for each other until a lock timed out, although the run had no faults.</summary>
     Deadlock,
 
-    /// <summary>A connection could not fence its unknown write, although a quorum was healthy.</summary>
+    /// <summary>A connection could not fence a write with an unknown outcome, although a quorum was healthy.</summary>
     BlockedConnection,
 
     /// <summary>Operations did not complete, although a quorum was healthy.</summary>

@@ -7,8 +7,9 @@ using Checked = Firecloud.TestSupport.Checker;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Takes the snapshot of a backup from a client that shares the network links of a random node. A restore continues the history
-/// from the end of the pause, so the snapshot must be a valid read-only transaction in the history up to that moment.
+/// Takes a backup snapshot, acting as a client that shares a random node's network links. The replicas pause for the snapshot,
+/// and a restore returns to the state at the end of that pause. The snapshot must therefore be a valid read-only transaction in
+/// the history up to that moment.
 /// </summary>
 internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
 {
@@ -29,7 +30,9 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
 
     public Record Get(Key key) => _records.GetValueOrDefault(key, Record.None);
 
-    /// <summary>Throws unless the saved strings and the given reads of collections belong to one instant.</summary>
+    /// <summary>
+    /// Throws unless the snapshot's string values and the given collection reads reflect a single point in time.
+    /// </summary>
     public void Check(IEnumerable<Checked.Operation> collections)
     {
         var strings = simulation.Keys.Select(key =>
@@ -94,7 +97,7 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         }
     }
 
-    // Mostly Pause messages are delayed, because delaying other steps would only move the snapshot past the end of the workload.
+    // Delays mainly Pause messages, because delaying other steps would only postpone the snapshot until after the workload.
     private void Transmit(SnapshotRound round, SimNode node, Action deliver)
     {
         var isSlow = simulation.Random.OneIn(round.Request.Step == SnapshotStep.Pause ? 3 : 30);

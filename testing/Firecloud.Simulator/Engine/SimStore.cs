@@ -27,7 +27,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     }
 
     private readonly List<Entry> _journal = [];
-    private readonly HashSet<Key> _unindexed = []; // The keys whose index rows a mutant has omitted.
+    private readonly HashSet<Key> _unindexed = []; // The keys that a mutant has left out of the key index.
     private MemoryRecordStore _store = CreateInMemory(shards, members, rules);
     private int _syncedCount;
 
@@ -167,7 +167,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
             ApplyReplace(entry);
     }
 
-    // A store writes an index row only when it inserts a key, so an omitted row stays missing until the record is removed.
+    // A store indexes a key only on insertion, so a key that a mutant left out of the index stays missing after updates.
     private void ApplyReplace(in Entry entry)
     {
         if (entry.Before.Version.IsNone && entry.OmitsIndexRow)

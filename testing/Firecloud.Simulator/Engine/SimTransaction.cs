@@ -31,7 +31,8 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     public IEnumerable<ClientOperation> Steps => Result is { Kind: ResultKind.Refused } ? _reads : _reads.Concat(_writes);
 
     /// <summary>
-    /// Returns the phases that send requests. Like the client, it returns the result before the locks are removed.
+    /// Runs the transaction and yields its request phases. As in the client library, the result is reported before the locks are
+    /// released.
     /// </summary>
     public IEnumerable<Phase> Run()
     {
@@ -49,7 +50,8 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     }
 
     /// <summary>
-    /// Returns the transaction for the checker, and a read-only transaction for each evaluation that may not count.
+    /// Converts the transaction to history entries. Each attempt that is not known to have committed adds a read-only
+    /// transaction, so that its reads are checked too.
     /// </summary>
     public IEnumerable<Checked.HistoryTransaction> ToHistory()
     {

@@ -2,7 +2,7 @@ namespace Firecloud.Simulator.Engine;
 
 internal sealed partial class Simulation
 {
-    /// <summary>Discards the messages in transit between the members of a group, whose sessions have all ended.</summary>
+    /// <summary>Discards all messages in transit within a replica group, to simulate the end of its transport sessions.</summary>
     public void DiscardMessagesWithin(SimGroup group)
     {
         var kept = _queue

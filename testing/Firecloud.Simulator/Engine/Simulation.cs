@@ -34,7 +34,10 @@ internal sealed partial class Simulation
     /// </summary>
     private const int MaxEvents = 3_000_000;
 
-    /// <summary>The lower limit for runs with moves, which are short. Several of their mutants cause loops.</summary>
+    /// <summary>
+    /// The reduced event limit for runs with shard moves. These runs are short, and several shard move mutants cause infinite
+    /// loops.
+    /// </summary>
     private const int MaxEventsWithMoves = 200_000;
 
     private static readonly Key[] AllKeys = [new("a"), new("b"), new("c"), new("d"), new("e"), new("f"), new("g"), new("h")];

@@ -40,7 +40,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// </summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
-    /// <summary>Gets the request IDs under which connections have sent fences.</summary>
+    /// <summary>Gets the request IDs of the writes that connections have tried to fence after an unknown outcome.</summary>
     public HashSet<RequestId> FencedRequests { get; } = [];
 
     /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>
@@ -132,7 +132,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// <summary>Checks that the key index of a node's store lists exactly the store's records.</summary>
     public void CheckIndex(int node, IRecordStore store, long recordCount)
     {
-        // Distinct rows that each have a record cover all records if the counts are equal.
+        // The index is complete if its keys are distinct, each has a record, and their number equals the record count.
         var (rows, previous, isValid) = (0, default(Key), true);
         foreach (var (key, stored) in store.GetRange(KeyInterval.All, isReverse: false, int.MaxValue))
         {

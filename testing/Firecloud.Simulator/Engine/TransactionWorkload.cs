@@ -5,7 +5,7 @@ using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>Starts the random transactions and slot cleanups of a simulation run, and checks that they make progress.</summary>
+/// <summary>Starts a simulation run's random transactions and commit slot cleanups, and checks that they make progress.</summary>
 internal sealed class TransactionWorkload(Simulation simulation)
 {
     private const int MaxKeys = 3;
@@ -33,7 +33,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
     /// <summary>Gets the connections and their command groups, or null if the run has none.</summary>
     public GroupWorkload? Groups { get; } = simulation.Options.HasGroups ? new GroupWorkload(simulation) : null;
 
-    /// <summary>Gets the collections, on which the connections then work, or null if the run has none.</summary>
+    /// <summary>Gets the workload for collections stored as B-trees, or null if the run has no collections.</summary>
     public TreeWorkload? Trees { get; } = simulation.Options.Trees is { } trees ? new TreeWorkload(simulation, trees) : null;
 
     /// <summary>Gets the operations of all transactions and commands.</summary>
@@ -43,11 +43,13 @@ internal sealed class TransactionWorkload(Simulation simulation)
     /// <summary>Gets the counters of all coordinators of the run, including those that have crashed.</summary>
     public HashSet<TransactionCounters> Counters { get; } = [];
 
-    /// <summary>Gets a value indicating whether all healthy hosts have finished and no lock is left to be resolved.</summary>
+    /// <summary>
+    /// Gets a value indicating whether all work at healthy endpoints has finished and no lock remains to be resolved.
+    /// </summary>
     public bool IsFinished =>
         Trees is not { IsFinished: false } && IsIdle && Snapshots.TrueForAll(s => s.IsFinished) && FindLockedKey() is null;
 
-    /// <summary>Gets a value indicating whether all healthy hosts have finished.</summary>
+    /// <summary>Gets a value indicating whether all work at healthy endpoints has finished.</summary>
     public bool IsIdle => !_isFinalScheduled && Groups is not { IsFinished: false } && !_runners.Exists(r => r.IsPending);
 
     /// <summary>Starts a transaction with the probability <see cref="SimOptions.TransactionRate"/>.</summary>
@@ -78,7 +80,9 @@ internal sealed class TransactionWorkload(Simulation simulation)
         Trees?.ScheduleFinalCheck();
     }
 
-    /// <summary>Starts a host, which must finish unless it stops or its endpoint is unhealthy.</summary>
+    /// <summary>
+    /// Starts and tracks a runner, which must finish unless an injected fault stops it or its endpoint is unhealthy.
+    /// </summary>
     public void Start(SimPhaseRunner runner)
     {
         _runners.Add(runner);
@@ -140,7 +144,8 @@ internal sealed class TransactionWorkload(Simulation simulation)
         return null;
     }
 
-    // Abandons locks that no later request is likely to encounter, so that only the background cleanup can remove them.
+    // Sometimes starts a transaction that may stop midway. Later requests are unlikely to encounter its abandoned locks, so the
+    // background cleanup must remove them.
     private void MaybeAbandonLocks(ISimEndpoint endpoint)
     {
         if (simulation.Options is { AntiEntropyIntervalMs: > 0, TransactionStopRate: > 0 } && _random.OneIn(3))
@@ -180,7 +185,10 @@ internal sealed class TransactionWorkload(Simulation simulation)
                 : Operation.Put(simulation.Workload.NewValue());
     }
 
-    /// <summary>Makes the slot that a phase uses a target of the slot cleaner, and returns the phase.</summary>
+    /// <summary>
+    /// Records the commit slot that a phase accesses, if any, so that the simulated cleaner can delete it. Returns the same
+    /// phase.
+    /// </summary>
     public Phase TrackSlot(Phase phase)
     {
         if (phase.Requests is not [var (key, operation), ..] || !TransactionKeys.IsSlot(key.Span))
@@ -191,7 +199,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         return phase;
     }
 
-    // Deleting a slot must be safe at any time, so the simulated cleaner prefers the slots that are in use.
+    // Deleting a commit slot must be safe at any time. To test this, the simulated cleaner prefers slots that are in use.
     private void CleanSlot(Key? target)
     {
         var node = _random.Pick(simulation.Nodes);
@@ -204,7 +212,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         new SimPhaseRunner(simulation, node, phases, CleanerStopRate).Advance();
     }
 
-    /// <summary>Returns the state that the transactions of the endpoint's current incarnation share.</summary>
+    /// <summary>Returns the context shared by all transactions in the endpoint's current incarnation.</summary>
     public TransactionContext GetContext(ISimEndpoint endpoint)
     {
         if (_contexts.TryGetValue((endpoint.Id, endpoint.Incarnation), out var context))
@@ -218,7 +226,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         {
             Rules = simulation.Rules,
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
-            // The cache must not evict, because its order of eviction depends on hash codes.
+            // The cache is unbounded, because its eviction order depends on hash codes and would make runs nondeterministic.
             Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
         };
     }

@@ -5,7 +5,7 @@ using Checked = Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>The events that <see cref="TransactionCoverage"/> counts in runs with trees.</summary>
+/// <summary>The events that <see cref="TransactionCoverage"/> counts in runs with B-tree collections.</summary>
 internal enum TreeEvent
 {
     EditsThatNeedTrees,
@@ -33,14 +33,16 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
 
     public TreeOptions Options => options;
 
-    /// <summary>Gets the keys of the two collections. They are in the shards of other keys, and move with them.</summary>
+    /// <summary>
+    /// Gets the keys of the two collections. They share shards with the run's other keys, so the same shard moves affect them.
+    /// </summary>
     public Key[] Keys { get; } = [ChooseKey(simulation, "x", 0), ChooseKey(simulation, "y", ^1)];
 
     public CollectionSteps Steps { get; } = new(simulation, options.Type);
 
     public PageInvariants Invariants { get; } = new(simulation);
 
-    /// <summary>Gets the expirations, the reads of backups and the writes of restores.</summary>
+    /// <summary>Gets the history entries for key expirations, backup reads and restore writes.</summary>
     public List<Checked.Operation> History { get; } = [];
 
     /// <summary>Gets the first collection that a backup has saved, which all restores use, or null.</summary>
@@ -86,11 +88,13 @@ internal sealed class TreeWorkload(Simulation simulation, TreeOptions options)
         )
             return;
         Count(TreeEvent.WrittenPages, phase.Requests.Count);
-        // The collector starts before, during or after the commit of these pages.
+        // The random delay starts garbage collection before, during or after the commit of the new B-tree pages.
         Schedule(_random.Next(MaxCollectorDelayMs), () => MaybeCollect(key));
     }
 
-    /// <summary>Waits until the collections are idle, and then checks that garbage collection leaves only their pages.</summary>
+    /// <summary>
+    /// Waits until the workload is idle, and then checks that garbage collection leaves only reachable B-tree pages.
+    /// </summary>
     public void ScheduleFinalCheck(int triesLeft = MaxFinalTries)
     {
         _isFinalScheduled = true;

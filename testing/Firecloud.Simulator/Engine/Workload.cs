@@ -95,7 +95,10 @@ internal sealed class Workload(Simulation simulation)
             simulation.Endpoints[call.Endpoint].Cancel(call);
     }
 
-    /// <summary>Requires all later writes to get at least the epoch that a range read has reported, as a restore does.</summary>
+    /// <summary>
+    /// Records an epoch that a range read has reported. Later writes use it as a lower bound for their versions, as the writes of
+    /// a restore do.
+    /// </summary>
     public void OnEpochProven(uint epoch) => _provenEpoch = Math.Max(_provenEpoch, epoch);
 
     /// <inheritdoc cref="StateInvariants.IsLeaseRunning"/>

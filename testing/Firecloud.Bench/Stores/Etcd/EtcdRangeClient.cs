@@ -46,7 +46,7 @@ internal sealed class EtcdRangeClient(CallInvoker invoker) : IRangeClient
         return Stopwatch.GetElapsedTime(start);
     }
 
-    // Returns the revision of the store at the last page.
+    // Lists a prefix page by page, and returns the etcd revision that the last response reported.
     private async Task<long> ListAsync(string prefix, int pageSize, RangeVerifier verifier)
     {
         var request = new RangeRequest
