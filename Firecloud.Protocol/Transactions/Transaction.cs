@@ -17,14 +17,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>The maximum number of keys in a transaction.</summary>
     public const int MaxKeys = 8192;
 
-    // A commit starts only while this much time remains, or a quarter of a short timeout. A later commit would risk an unknown
-    // outcome.
+    // The time reserved for the commit, capped at a quarter of the transaction's timeout. No commit starts with less time left,
+    // because it could time out with an unknown outcome.
     private const int MaxCommitReserveMs = 500;
 
     // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
-    // The rounds of a large transaction take longer, so its lock timeout grows by one millisecond for this many keys.
+    // The lock timeout grows by 1 ms per this many keys, because a large transaction holds its locks longer.
     private const int KeysPerTimeoutMs = 4;
 
     private readonly long _deadlineMs = context.NowMs + timeoutMs;
@@ -34,7 +34,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private int _lockExtensionMs;
     private bool _mayLockReads = true;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
-    private TransactionKey? _blockedKey; // The key at which the last attempt met an older transaction.
+    private TransactionKey? _blockedKey; // The key on which the last attempt conflicted with an older transaction.
 
     // The state of the current attempt.
     private readonly List<TransactionPart> _parts = new(1);
@@ -42,12 +42,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private long _evaluationStartMs;
     private Dictionary<Key, OperationResult>? _unavailable;
 
-    /// <summary>Gets the keys. The host runs operations on them during <see cref="Phase.Evaluation"/>.</summary>
+    /// <summary>
+    /// Gets the transaction's keys. The caller runs its operations on them during <see cref="Phase.Evaluation"/>.
+    /// </summary>
     public IReadOnlyList<TransactionKey> Keys => _keys;
 
     /// <summary>
-    /// Gets the result, or null if there is none yet. The host may return it to the caller at once, but must still run the
-    /// remaining phases, which remove the locks.
+    /// Gets the result, or null if there is none yet. The caller may report the result immediately, but must still run the
+    /// remaining phases, which release the locks.
     /// </summary>
     public OperationResult? Result { get; internal set; }
 
@@ -74,7 +76,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     internal long RemainingUntilCommitMs => RemainingMs - (_isReadOnly ? 0 : Math.Min(timeoutMs / 4, MaxCommitReserveMs));
 
-    /// <summary>Returns the refusal for too many keys, or null if their number is within the limit.</summary>
+    /// <summary>Returns a refusal if a transaction has too many keys, or null if the count is within the limit.</summary>
     public static OperationResult? ValidateKeyCount(int count) =>
         count <= MaxKeys
             ? null
@@ -87,8 +89,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public void Abort(in OperationResult result) => Result = result;
 
     /// <summary>
-    /// Adds a key to the current attempt, or locks one of its keys that may now be written. Call it only during the evaluation.
-    /// The attempt keeps its locks, acquires the key and checks all keys. Another evaluation then follows instead of the commit.
+    /// Adds a key to the current attempt, or upgrades a read-only key to a locked one. Call it only in the evaluation phase.
+    /// Instead of committing, the attempt then acquires the key, revalidates all keys and repeats that phase with its locks held.
     /// </summary>
     public void Acquire(TransactionKey key)
     {
@@ -102,7 +104,10 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         (_isReadOnly, _hasGrown) = (_isReadOnly && !key.MayWrite, true);
     }
 
-    /// <summary>Returns the phases. The evaluation sees a consistent state, and runs again if its commit fails.</summary>
+    /// <summary>
+    /// Runs the transaction by yielding phases for the caller to execute. In the evaluation phase, the caller applies its
+    /// operations to a consistent snapshot. That phase is repeated if the commit fails.
+    /// </summary>
     public IEnumerable<Phase> Run()
     {
         Result = ValidateKeyCount(keys.Length);
@@ -119,7 +124,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <inheritdoc cref="Committer.GetResult"/>
     public OperationResult GetResult(int part) => Committer.GetResult(part);
 
-    /// <summary>Returns the refusal for a key if the last attempt could not reach it or its slot, and null otherwise.</summary>
+    /// <summary>Returns the refusal if the last attempt could not reach the key or its commit slot, and null otherwise.</summary>
     public OperationResult? FindOutage(Key key) =>
         _unavailable is not null && _unavailable.TryGetValue(key, out var found) ? found : null;
 
@@ -151,8 +156,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // Returns the parts whose slots must be created, or null. A slot whose put has failed is replaced, because the put may still
-    // arrive and would then erase a commit.
+    // Assigns commit slots, and returns the transaction parts whose slots have yet to be created, or null if there are none. A
+    // slot whose initial put failed is replaced, because that put could arrive late and overwrite a commit record.
     private List<TransactionPart>? TakeSlots()
     {
         List<TransactionPart>? uncreated = null;
@@ -215,8 +220,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
     }
 
-    // Drops the keys that the evaluation added, because they came from possibly stale values. The key whose lock blocked the
-    // attempt is kept, so that the retry waits for it.
+    // Drops the keys that were added during the failed attempt, because they may have been derived from stale values. The key
+    // whose lock blocked the attempt is kept, so that the retry waits for it.
     private void PrepareRetry()
     {
         _keys.RemoveRange(keys.Length, _keys.Count - keys.Length);
@@ -298,7 +303,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // The list of backups is read while the locks are held, so a backup that starts later finds the locks or the writes.
+    // Creates the phase that validates the keys and reads the lists of running backups. The locks are held during this phase, so
+    // a backup that starts later sees either the locks or the committed writes.
     internal Phase CreateCheck(TransactionKey[] toCheck, IEnumerable<Key> backupListsOf) =>
         new(
             [
@@ -326,8 +332,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             OnAbortedByOwner();
     }
 
-    // Fails the attempt if a step did not succeed. A refusal ends the transaction, which cannot have written anything yet. The
-    // part is given if all of its keys depend on the step.
+    // Returns whether a request succeeded, and marks the attempt as failed if not. A refusal also ends the transaction, which has
+    // written nothing yet. Pass a transaction part if the failure would affect all of that part's keys.
     internal bool HasSucceeded(in OperationResult result, Key key, TransactionPart? part = null)
     {
         if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
@@ -349,22 +355,23 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     internal void OnSlotWritten(TransactionPart part, in OperationResult result) =>
         (part.Slot!.Version, part.Slot.WrittenMs, part.ReusesSlot) = (result.Version, context.NowMs, true);
 
-    // Handles a probable lock timeout. The aborting node overwrites the commit slots, so retry with others and a longer timeout.
+    // Handles an abort by a shard owner, probably after a lock timeout. The owner overwrites the commit slots, so the retry uses
+    // different slots and a longer lock timeout.
     internal void OnAbortedByOwner()
     {
         _parts.ForEach(part => part.ReusesSlot = false);
         _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);
     }
 
-    // Gives later attempts the time for a slow evaluation and for further work. The current attempt fails if the work alone would
-    // probably outlast its locks, because repeating the evaluation is cheaper than repeating the work.
+    // Extends the lock timeout of later attempts to cover the evaluation so far plus workMs of upcoming work. Fails the current
+    // attempt early if its locks would probably expire during that work, so that the work is not done twice.
     internal void ReserveLockTime(long workMs)
     {
         HasFailed |= Math.Min(workMs, TransactionLock.MaxTimeoutMs) > _lockTimeoutMs + _lockExtensionMs;
         _lockExtensionMs = (int)Math.Min(2 * (context.NowMs - _evaluationStartMs + workMs), TransactionLock.MaxTimeoutMs);
     }
 
-    // A client that may only read cannot create a slot, so it repeats its reads until they pass the check.
+    // Locking needs a commit slot, which a read-only client cannot create. Such a client retries optimistic reads instead.
     private void StopLockingReads()
     {
         _mayLockReads = false;

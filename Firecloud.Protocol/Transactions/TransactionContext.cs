@@ -14,7 +14,7 @@ internal sealed class CommitSlot(UInt128 name)
 
     public Key Key { get; } = TransactionKeys.ForSlot(name);
 
-    /// <summary>Gets or sets the last known version of the slot, from which the next commit must start.</summary>
+    /// <summary>Gets or sets the slot's last known version, which the next commit's compare-and-set expects.</summary>
     public RecordVersion Version { get; set; }
 
     /// <summary>Gets or sets the time at which <see cref="Version"/> was written, on a monotonic clock in milliseconds.</summary>
@@ -35,7 +35,7 @@ internal sealed class TransactionContext(
     Func<ClusterMap?> getMap
 )
 {
-    /// <summary>The time after its last write for which a slot is reused. Nodes delete a slot after twice this time.</summary>
+    /// <summary>How long a commit slot can be reused after its last write. Nodes delete a slot after twice this time.</summary>
     public const int MaxSlotAgeMs = 30_000;
 
     private const int AnyShard = -1;
@@ -49,7 +49,7 @@ internal sealed class TransactionContext(
     /// <summary>Gets the <see cref="TransactionLock.TimeoutMs"/> of a transaction's first attempt.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
-    /// <summary>Gets the cache for the pages of trees, or null.</summary>
+    /// <summary>Gets the cache of B-tree pages, or null if there is none.</summary>
     public IPageCache? Pages { get; init; }
 
     public long NowMs => getNowMs();
@@ -77,7 +77,7 @@ internal sealed class TransactionContext(
     /// <summary>Returns the key that lists the running backups of a key's shard. The cluster map must already be known.</summary>
     public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(getMap()!.Shards.Count));
 
-    /// <summary>Returns an idle or a new slot that is available whenever all of the given keys are.</summary>
+    /// <summary>Returns a pooled or new commit slot that is reachable whenever all of the given keys are reachable.</summary>
     public CommitSlot TakeSlot(IReadOnlyList<Key> keys)
     {
         var map = MultiCellMap;
@@ -93,10 +93,12 @@ internal sealed class TransactionContext(
         return CreateSlot(keys[0]);
     }
 
-    /// <summary>Returns a new slot in the shard of a key. It has no version, and must be written before it is used.</summary>
+    /// <summary>
+    /// Returns a new commit slot in the shard of a key. It has no version, and must be written before it is used.
+    /// </summary>
     public CommitSlot CreateSlot(Key key) => new(Rules.Transactions.GetSlotName(key, createRandom()));
 
-    /// <summary>Makes a slot available again. No key may still be locked by the commit that the slot holds.</summary>
+    /// <summary>Returns a commit slot to the pool. The transaction that used it must have released all its locks.</summary>
     public void ReturnSlot(CommitSlot slot) =>
         _idleSlotsByShard.GetOrAdd(GetPoolIndex(MultiCellMap, slot.Key), _ => new()).Push(slot);
 

@@ -1,12 +1,14 @@
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>The counts of the transaction events that a coordinator has seen as a shard owner since it started.</summary>
+/// <summary>Counts the transaction events in the shards that a coordinator owns, since the coordinator started.</summary>
 internal sealed class TransactionCounters
 {
-    /// <summary>Gets or sets the number of commits that were written to a slot.</summary>
+    /// <summary>Gets or sets the number of commit records written.</summary>
     public long Commits { get; set; }
 
-    /// <summary>Gets or sets the number of steps that met an older transaction's lock or found that a key had changed.</summary>
+    /// <summary>
+    /// Gets or sets the number of requests that conflicted with an older transaction's lock or failed validation.
+    /// </summary>
     public long Conflicts { get; set; }
 
     /// <summary>Gets or sets the number of requests that had to wait for a lock.</summary>

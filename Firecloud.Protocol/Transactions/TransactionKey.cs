@@ -13,10 +13,12 @@ internal class TransactionKey(Key key, bool mayWrite)
 
     public bool MayWrite { get; internal set; } = mayWrite;
 
-    /// <summary>Gets or sets a value indicating whether the host must keep the value that it reads.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the transaction needs the key's value, and not only its metadata.
+    /// </summary>
     public bool NeedsValue { get; set; }
 
-    /// <summary>Gets the state of the key at the instant of the transaction, including its version and expiration.</summary>
+    /// <summary>Gets the state of the key as the transaction read it, including its version and expiration.</summary>
     public OperationResult Read { get; private set; }
 
     /// <summary>Gets the version that the key's value receives if the transaction writes it.</summary>
@@ -32,7 +34,9 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets a value indicating whether the operations have changed the key.</summary>
     public bool HasChanges => _changes is { HasChanges: true };
 
-    /// <summary>Gets the owner's time at the read, in Unix milliseconds. Relative expirations count from it.</summary>
+    /// <summary>
+    /// Gets the shard owner's clock time when the key was read, in Unix milliseconds. Relative expirations start at this time.
+    /// </summary>
     public long WallMs => Read.Number;
 
     /// <summary>Gets the key's change, or null if the operations have left it unchanged.</summary>
@@ -44,7 +48,7 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets or sets a value indicating whether the key is locked although it is only read.</summary>
     internal bool IsContended { get; set; }
 
-    /// <summary>Gets the <see cref="TransactionPart.Id"/> of the part that contains the key.</summary>
+    /// <summary>Gets the <see cref="TransactionPart.Id"/> of the transaction part that contains the key.</summary>
     internal int Part { get; init; } = TransactionPart.Whole;
 
     internal bool NeedsLock => MayWrite || IsContended;
@@ -52,7 +56,7 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets or sets a value indicating whether the current attempt has read the key, and locked it if needed.</summary>
     internal bool IsAcquired { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether the current attempt's Lock has been or may be applied.</summary>
+    /// <summary>Gets or sets a value indicating whether the current attempt may have locked the key.</summary>
     internal bool MayBeLocked { get; set; }
 
     /// <summary>Evaluates an operation against the key's state, including the changes of earlier operations.</summary>

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// The keys of an attempt that share a commit slot, and whose writes are therefore atomic. Only a command group that spans
-/// several cells has more than one part. See "Groups across cells" in docs/internals/command-groups.md.
+/// A subset of a transaction's keys that share a commit slot, and whose writes are therefore atomic. Only a command group that
+/// spans several cells has more than one part. See "Groups across cells" in docs/internals/command-groups.md.
 /// </summary>
 /// <param name="id">The ID of the part.</param>
 internal sealed class TransactionPart(int id)
@@ -12,14 +12,16 @@ internal sealed class TransactionPart(int id)
     /// <summary>The ID of the only part of an undivided transaction.</summary>
     public const int Whole = -1;
 
-    /// <summary>Gets the number of the cell that should store the slot, or a negative number for the cell of any key.</summary>
+    /// <summary>
+    /// Gets the part's ID, which is the number of the preferred cell for its commit slot. A negative ID means no preference.
+    /// </summary>
     public int Id => id;
 
     public List<TransactionKey> Keys { get; } = [];
 
     public CommitSlot? Slot { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether the slot returns to the pool after the attempt.</summary>
+    /// <summary>Gets or sets a value indicating whether the commit slot returns to the pool after the attempt.</summary>
     public bool ReusesSlot { get; set; }
 
     public TransactionLock? Lock { get; set; }
@@ -27,10 +29,10 @@ internal sealed class TransactionPart(int id)
     /// <summary>Gets or sets the commit that the attempt proposes, or null if the part writes nothing.</summary>
     public CommitRecord? Proposal { get; set; }
 
-    /// <summary>Gets or sets the outcome of the proposal.</summary>
+    /// <summary>Gets or sets the outcome of writing the proposed commit record.</summary>
     public ResultKind Outcome { get; set; } = ResultKind.Refused;
 
-    /// <summary>Returns the keys whose shards are best suited for the slot.</summary>
+    /// <summary>Returns the keys whose shards are the best locations for this part's commit slot.</summary>
     /// <param name="map">The cluster map if it has several cells, or null.</param>
     public Key[] GetSlotKeys(ClusterMap? map)
     {

@@ -3,7 +3,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Evaluates the operations of a <see cref="Workspace"/> that may need a tree, and fetches their pages.</summary>
+/// <summary>
+/// Evaluates a transaction's operations on collections that may be stored as B-trees, and fetches the pages that they need.
+/// </summary>
 /// <param name="context">The state that the transactions share.</param>
 /// <param name="timeoutMs">The time in which the evaluation must fetch and process its pages, in milliseconds.</param>
 internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
@@ -23,13 +25,13 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
 
     public PageSet Pages => field ??= new(context.Pages, context.Limits) { CheckTime = CheckTime };
 
-    /// <summary>Gets the time for which the evaluation has waited for pages, in milliseconds.</summary>
+    /// <summary>Gets the total time spent waiting for B-tree pages, in milliseconds.</summary>
     public long WaitedMs { get; private set; }
 
     /// <summary>Evaluates an operation. The key is unchanged if the method throws.</summary>
     /// <exception cref="PagesMissingException">The caller must send <see cref="CreateFetch"/> and call again.</exception>
     /// <exception cref="CollectionRefusedException">The operation exceeds a limit, or a page cannot be read.</exception>
-    /// <exception cref="LongOperationException">The operation must be short, but is not.</exception>
+    /// <exception cref="LongOperationException">The operation is expensive and mustBeShort is true.</exception>
     public OperationResult Run(TransactionKey key, Operation operation, bool mustBeShort)
     {
         _toPrefetch?.Remove(operation);
@@ -47,7 +49,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         try
         {
             var (tree, result) = TreeOperations.Apply(Open(key, GetRequiredType(operation)), operation);
-            // Truncate the root, because the caller does not need the rest and must not be charged for its memory.
+            // The value is the encoded B-tree root. Truncate it, so that the caller is not charged for bytes that it does not
+            // need.
             if (operation.IsRead)
                 return state with { Value = state.Value![..sizeof(long)] };
             if (result.Outcome == Outcome.Applied)
@@ -60,7 +63,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         }
     }
 
-    /// <summary>Runs later operations without effect, so that the next fetch also includes their pages.</summary>
+    /// <summary>Dry-runs upcoming operations, so that the next fetch also includes the B-tree pages that they need.</summary>
     /// <param name="later">The operations. Only the first call enumerates them.</param>
     public void Prefetch(IEnumerable<(TransactionKey Key, Operation Operation)> later)
     {
@@ -80,13 +83,14 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         }
     }
 
-    /// <summary>Returns the gets for one round of missing pages.</summary>
+    /// <summary>Creates the phase that reads the next batch of missing B-tree pages.</summary>
     public Phase CreateFetch()
     {
         var (gets, bytes) = (Pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), 0L);
         var phase = new Phase(gets, _deadlineMs - context.NowMs)
         {
-            // Enforce the read limit on the actual sizes, because forged pages can be much larger than their parents state.
+            // Apply the read limit to the bytes received, because a forged B-tree page can be much larger than its parent
+            // declares.
             Filter = (_, result) =>
                 (bytes += result.Value?.Length ?? 0) > Pages.Limits.MaxTreeReadBytes ? result with { Value = [] } : result,
         };
@@ -94,7 +98,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         return phase;
     }
 
-    /// <summary>Stores the results of the last fetch, and returns the next round if there is one.</summary>
+    /// <summary>Stores the fetched B-tree pages, and returns the next fetch, or null if no more pages are missing.</summary>
     public Phase? ContinueFetch()
     {
         if (_fetch is not var (phase, startMs))
@@ -102,7 +106,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         (_fetch, WaitedMs) = (null, WaitedMs + context.NowMs - startMs);
         for (var i = 0; i < phase.Requests.Count; i++)
         {
-            // A host that stops a command may leave its fetch unsent.
+            // The results can be missing if the command was stopped before its fetch was sent.
             var result = phase.Results.ElementAtOrDefault(i);
             if (!Pages.Add(phase.Requests[i].Key, result))
                 Pages.DiscardMissing();
@@ -113,7 +117,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     private static ValueKind? GetRequiredType(Operation operation) =>
         operation is CollectionOperation function ? function.Type : CollectionEdit.GetEditedType(operation);
 
-    // The write is derived from the original operation, so that it has the same effect on the key's expiration.
+    // Writes the changed B-tree to the key. The write is a copy of the original operation, so that it has the same effect on the
+    // key's expiration.
     private static OperationResult Store(TransactionKey key, Operation operation, TreeCollection tree)
     {
         if (tree.Root is null)
@@ -131,7 +136,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         return result;
     }
 
-    // Checks the deadline explicitly, because an evaluation whose pages are all cached sends no request that could time out.
+    // Checks the deadline explicitly, because an evaluation whose B-tree pages are all cached sends no request that could time
+    // out.
     private void CheckTime(Key key)
     {
         if (context.NowMs > _deadlineMs)
@@ -175,7 +181,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
             : key.Run(put with { Value = flat, ValueKind = type }, maxValueBytes);
     }
 
-    // A flat or absent value is converted to a tree of the given type.
+    // Opens the key's value as a B-tree. A small (flat-encoded) or absent collection is converted to a B-tree of the given type.
     private TreeCollection Open(TransactionKey key, ValueKind? type)
     {
         var (value, kind) = (key.Changes.Current.Value, key.Changes.Current.ValueKind);

@@ -4,8 +4,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Replaces the value of a key with a tree that was built outside a transaction. Until the commit, either a registration or the
-/// key's lock must protect the pages from garbage collection. See "Restoring collections" in docs/internals/backups.md.
+/// Replaces a key's value with a B-tree that was built outside a transaction. To protect the new pages from garbage collection
+/// until the commit, the restore either registers in the list of running backups or holds the key's lock. See "Restoring
+/// collections" in docs/internals/backups.md.
 /// </summary>
 /// <param name="context">The state that the client's transactions share.</param>
 /// <param name="key">The key of the collection.</param>
@@ -18,7 +19,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
 
     private Transaction? _transaction;
 
-    /// <summary>Gets the tree ID for <see cref="CreatePagePut"/>.</summary>
+    /// <summary>Gets the B-tree ID under which <see cref="CreatePagePut"/> stores pages.</summary>
     public UInt128 TreeId { get; private set; } = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
 
     /// <summary>Gets the result of the latest commit, or null if it has none yet. A commit may be repeated.</summary>
@@ -27,15 +28,20 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>
         (PageKeys.Create(key, TreeId, page.Id), Operation.Put(page.Value));
 
-    /// <summary>Commits a root after the put of each page is done. The host sends all phases, none of which is special.</summary>
+    /// <summary>
+    /// Commits the root of a B-tree whose pages are already stored. The caller only has to send each phase's requests.
+    /// </summary>
     /// <param name="put">The put of the root, whose tree ID is replaced.</param>
-    /// <param name="registration">The entry that the host added to the list of the key's shard before the first put.</param>
+    /// <param name="registration">The entry added to the shard's list of running backups before any page was stored.</param>
     /// <param name="timeoutMs">The timeout of the transaction, in milliseconds.</param>
     /// <param name="priority">The priority of the transaction.</param>
     public IEnumerable<Phase> CommitRegistered(Operation put, RunningBackup registration, int timeoutMs, long priority) =>
         Commit(put, transaction => Verify(transaction, registration), timeoutMs, priority);
 
-    /// <summary>Puts all pages while the key is locked, and commits the root. This needs no registration.</summary>
+    /// <summary>
+    /// Stores all B-tree pages while the key is locked, and then commits the root. The lock protects the pages from garbage
+    /// collection, so the restore need not register as a running backup.
+    /// </summary>
     public IEnumerable<Phase> CommitWithPages(Operation put, IEnumerable<TreePage> pages, int timeoutMs, long priority) =>
         Commit(put, transaction => PutPages(transaction, pages), timeoutMs, priority);
 

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Reads the leaves of one index in order. Pages are immutable, so a complete scan is a snapshot. Garbage collection can delete
-/// them unless the host has been registered as a backup since before it read the root.
+/// Reads the leaves of one B-tree index of a collection in order. Pages are immutable, so a complete scan is a snapshot. Garbage
+/// collection can delete pages during the scan, unless the caller registered as a running backup before reading the root.
 /// </summary>
 /// <param name="key">The key of the collection.</param>
 /// <param name="treeId">The <see cref="TreeRoot.Id"/>.</param>
@@ -18,23 +18,23 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
     // Detects repeated references to a page, with which a forged tree could make the scan nearly endless.
     private readonly HashSet<ulong> _visited = [];
 
-    /// <summary>Gets the leaves that have been read. The host should remove them whenever it has advanced the iterator.</summary>
+    /// <summary>Gets the B-tree leaves read so far. The caller should drain the queue after each phase of the scan.</summary>
     public Queue<TreeNode> Leaves { get; } = new();
 
-    /// <summary>Gets the result of the get whose failure has ended the scan, or null.</summary>
+    /// <summary>Gets the result of the failed page read that ended the scan, or null if no read has failed.</summary>
     public OperationResult? Failure { get; private set; }
 
-    /// <summary>Gets the description of the last absent or invalid page, or null.</summary>
+    /// <summary>Gets the description of the last absent or invalid B-tree page, or null.</summary>
     public string? Defect { get; private set; }
 
-    /// <summary>Gets a value indicating whether the scan continues after an absent or invalid page.</summary>
+    /// <summary>Gets a value indicating whether the scan continues after an absent or invalid B-tree page.</summary>
     public bool SkipsDefects { get; init; }
 
     private bool HasEnded => Failure is not null || (Defect is not null && !SkipsDefects);
 
     public IEnumerable<Phase> Run() => Read([index]);
 
-    // All children have the same height.
+    // Reads the leaves below the given B-tree nodes, which must all have the same height.
     private IEnumerable<Phase> Read(TreeChild[] children)
     {
         for (var (start, end) = (0, 0); start < children.Length && !HasEnded; start = end)

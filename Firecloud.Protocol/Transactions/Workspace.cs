@@ -5,12 +5,12 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// The local copy of the keys on which the commands of a group are evaluated. The state of a key that has not been acquired is
-/// guessed, and the guess is verified before any result of the evaluation is used.
+/// A local copy of the keys that a command group uses, against which the commands are evaluated. If a command uses a key that the
+/// transaction has not read yet, the key's state is guessed, and the guess is verified before any result is used.
 /// </summary>
 /// <param name="context">The state that the transactions share.</param>
 /// <param name="payer">The pipeline that is charged for the values that are read.</param>
-/// <param name="timeoutMs">The time in which the pages of an evaluation must arrive, in milliseconds.</param>
+/// <param name="timeoutMs">The timeout for fetching the B-tree pages of one evaluation, in milliseconds.</param>
 internal sealed class Workspace(TransactionContext context, Pipeline payer, int timeoutMs)
 {
     // A value of at least this size is discarded if no command needs it.
@@ -29,18 +29,21 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private long _wallMs;
     private long _readBytes;
     private long _commitBytes;
-    private long _treeBytes; // The size of the inline nodes of the changed trees.
+    private long _treeBytes; // The size of the changed B-trees' nodes that are not stored as separate pages.
     private TreeEvaluator? _trees;
     private int _writeCount;
     private int _commandKeyCount;
 
-    /// <summary>Gets or sets a value indicating whether the host should read unknown keys and call <see cref="Guess"/>.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the caller should read each undeclared key without a lock and pass the result to
+    /// <see cref="Guess"/>.
+    /// </summary>
     public bool WantsHints { get; set; }
 
     /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
     public long WrittenBytes => _commitBytes + _treeBytes;
 
-    /// <summary>Gets the total memory of the elements that operations have selected from trees, in bytes.</summary>
+    /// <summary>Gets the total size of the elements that operations have read from B-trees, in bytes.</summary>
     public long SelectedBytes { get; private set; }
 
     /// <inheritdoc cref="PageSet.Bytes"/>
@@ -53,7 +56,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     public int CommandNumber { get; private set; }
 
     /// <summary>
-    /// Gets the refusal of the current command if it has exceeded a limit, or null. The host should then stop it.
+    /// Gets the refusal if the current command has exceeded a limit, or null. The caller should then stop the command.
     /// </summary>
     public OperationResult? Violation =>
         ReadFailure
@@ -65,10 +68,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
                 : null
         );
 
-    /// <summary>Gets the refusal of the whole evaluation if a value did not fit into memory, or null.</summary>
+    /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>
     internal OperationResult? ReadFailure { get; private set; }
 
-    /// <summary>Gets the reason why an operation of the current command on a tree has failed, or null.</summary>
+    /// <summary>Gets the error from the current command's failed B-tree operation, or null if none has failed.</summary>
     internal CollectionRefusedException? TreeFailure { get; private set; }
 
     /// <summary>Gets or sets the current command and the commands that follow it.</summary>
@@ -77,7 +80,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <inheritdoc cref="TreeEvaluator.WaitedMs"/>
     internal long WaitedMs => _trees?.WaitedMs ?? 0;
 
-    /// <summary>Gets a value indicating whether the evaluation has changed a tree or popped an element.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the commit needs a key lock, because a command has changed a B-tree or popped an element.
+    /// </summary>
     internal bool NeedsLock { get; private set; }
 
     internal int KeyCount => _entries.Count;
@@ -88,7 +93,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         || TreeFailure is not null
         || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxCommitBytes;
 
-    /// <summary>Gets a value indicating whether the current command has used an undeclared key of another part.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the current command has used a key that belongs to another transaction part, which commits
+    /// separately.
+    /// </summary>
     internal bool CrossesParts { get; private set; }
 
     internal bool HasGuesses => _guesses.Count > 0;
@@ -99,7 +107,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Gets a value indicating whether the current command has written a key.</summary>
     internal bool HasWrites { get; private set; }
 
-    /// <summary>Returns true if the key has been declared or guessed.</summary>
+    /// <summary>Returns true if the key is already tracked, because a command has declared or used it.</summary>
     public bool Contains(Key key) => _entries.ContainsKey(key);
 
     /// <summary>Returns the kind of the current value of a declared key.</summary>
@@ -117,7 +125,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
 
-    /// <summary>Evaluates an operation that needs no page, like <see cref="TryRun"/>.</summary>
+    /// <summary>Evaluates an operation that is known not to fetch B-tree pages. Use <see cref="TryRun"/> for any other.</summary>
     public OperationResult Run(Key key, Operation operation)
     {
         Invariant.That(TryRun(key, operation, out var result) is null);
@@ -126,8 +134,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     /// <summary>Evaluates an operation of the current command. Its result has no version.</summary>
     /// <returns>
-    /// Null, or the gets of missing pages. The host must send them and then repeat the call. An operation that must be short can
-    /// also return <see cref="Phase.LongOperation"/>.
+    /// Null if the operation has completed. Otherwise, the reads of missing B-tree pages, which the caller must send before
+    /// calling again, or <see cref="Phase.LongOperation"/> if the operation is expensive and mustBeShort is true.
     /// </returns>
     public Phase? TryRun(Key key, Operation operation, out OperationResult result, bool mustBeShort = false)
     {
@@ -158,7 +166,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return fetch;
     }
 
-    /// <summary>Returns true if a declared key has been written since the Peek that returned the given result.</summary>
+    /// <summary>Returns true if a key has been written since WATCH read the given state.</summary>
     public bool HasChangedSince(Key key, in OperationResult watched)
     {
         var entry = _entries[key];
@@ -173,7 +181,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         : entry.Changes.Current.Value is null ? RecordVersion.None
         : entry.NewVersion;
 
-    /// <summary>Assigns a command to a part and adds its keys. Returns false if it must wait for the next transaction.</summary>
+    /// <summary>
+    /// Adds a command's keys and assigns the command to a transaction part. Returns false if the command must wait for the next
+    /// transaction.
+    /// </summary>
     internal bool TryDeclare(GroupCommand command)
     {
         if ((_map is null ? TransactionPart.Whole : SelectPart(command, _map)) is not { } part)
@@ -217,7 +228,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return isDiscarded || (ReadFailure is not null && bytes > 0) ? result with { Value = [] } : result;
     }
 
-    /// <summary>Discards all changes and guesses, and keeps only the given keys.</summary>
+    /// <summary>Discards all uncommitted changes and guessed key states, and keeps only the given keys.</summary>
     internal void Reset(IReadOnlyList<TransactionKey> keys)
     {
         if (keys.Count != _entries.Count)
@@ -259,7 +270,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     internal void AcquireGuesses(Transaction transaction) => _guesses.ForEach(guess => transaction.Acquire(guess.Entry));
 
-    /// <summary>Keeps the changes of the evaluation and returns true if all guessed keys have their guessed states.</summary>
+    /// <summary>
+    /// Returns true if every guessed key state matches the state that was later read. The speculative changes are then kept.
+    /// </summary>
     internal bool TryConfirmGuesses()
     {
         if (!_guesses.TrueForAll(guess => context.Rules.Groups.IsGuessRight(guess.State, guess.Entry.Read)))
@@ -270,7 +283,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return true;
     }
 
-    // Commands that share a key must commit together, and a command's slot must be in one of its own cells.
+    // Returns the transaction part for a command, or null if none fits. Commands that share a key must commit together, and the
+    // commit slot must be in a cell that stores one of the command's keys.
     private int? SelectPart(GroupCommand command, ClusterMap map)
     {
         if (command.Keys.Count == 0)
@@ -361,7 +375,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     {
         public int ReadBytes { get; set; }
 
-        // The numbers of the last commands that have used and written the key.
+        // The sequence numbers of the last command that used the key and of the last command that wrote it.
         public int LastUser { get; set; }
 
         public int LastWriter { get; set; }

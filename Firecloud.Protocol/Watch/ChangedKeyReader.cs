@@ -47,7 +47,9 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// </summary>
     public RecordVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
-    /// <summary>Returns false if a channel is known to cover none of the <see cref="PendingKeys"/>.</summary>
+    /// <summary>
+    /// Returns true if the channel may cover any of the <see cref="PendingKeys"/>. False positives are possible.
+    /// </summary>
     public bool MayHavePendingKey(WatchChannel channel) => _pending.Count > MaxSearchedKeys || _pending.Keys.Any(channel.Covers);
 
     /// <summary>Schedules a read of the key that a log entry names.</summary>
@@ -150,8 +152,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     }
 
     /// <summary>
-    /// Stops reading the keys of the shards that have left the cell, so that the failure of their new cell does not affect the
-    /// other keys.
+    /// Stops reading keys whose shards have moved to another cell, so that an outage of that cell does not affect the remaining
+    /// keys.
     /// </summary>
     public void DiscardMovedKeys(Configuration configuration)
     {

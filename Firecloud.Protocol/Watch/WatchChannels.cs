@@ -26,7 +26,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
-    private readonly List<WatchChannel> _filtered = []; // The channels with a filter, which are in neither table.
+    private readonly List<WatchChannel> _filtered = []; // Filtered channels, which are not in _byPrefix or _byKey.
     private readonly FairQuota _channelQuota = new(limits.MaxChannels);
     private readonly FairQuota _requestQuota = new(limits.MaxPendingRequests);
     private int[] _prefixLengths = []; // The distinct lengths of the watched prefixes.

@@ -1,6 +1,6 @@
 // A cell reports only the changes of its own shards, so a watcher follows every cell that serves a watched shard. The watcher
-// misses no change while these cells keep the shards that they had when it last read its keys. After any other event, it first
-// follows the cells of the newest map, and then reads its keys again. See "Watches and published messages" in
+// misses no change while these cells keep the shards that they had when it last read its keys. Otherwise, it first follows the
+// cells of the newest cluster map, and then reads its keys again. See "Watches and published messages" in
 // docs/internals/cells.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -13,13 +13,14 @@ internal sealed class WatchCoverage
 {
     private readonly Key? _key;
     private readonly Rules _rules;
-    private readonly Dictionary<int, ulong> _reported = []; // The fingerprint in the latest response of each cell.
-    private readonly Dictionary<int, WatchToken> _tokens = []; // The tokens that cover the events delivered so far.
+    private readonly Dictionary<int, ulong> _reported = []; // The latest shard fingerprint that each cell reported.
+    private readonly Dictionary<int, WatchToken> _tokens = []; // Each cell's resume token for the events delivered so far.
     private ClusterMap? _map;
-    private bool _isPartial; // True if some cell had not confirmed its shards at the last full read.
-    private Dictionary<int, ulong> _expected; // The fingerprints according to the newest map.
+    private bool _isPartial; // True if the watcher last read its keys before every cell had confirmed its shards.
+    private Dictionary<int, ulong> _expected; // Each cell's shard fingerprint according to the newest cluster map.
 
-    // The map and its fingerprints at the time of the last full read. The fingerprints are empty until there has been one.
+    // The cluster map and each cell's shard fingerprint when the watcher last read all its keys. Empty before the first such
+    // read.
     private (ClusterMap? Map, Dictionary<int, ulong> Fingerprints) _read = (null, []);
 
     /// <param name="key">The watched key, or null for a watch of a prefix.</param>
@@ -53,22 +54,24 @@ internal sealed class WatchCoverage
     /// <summary>Gets a value indicating whether changes may have been missed since the watcher last read all its keys.</summary>
     public bool HasUnreportedGap { get; private set; }
 
-    /// <summary>Gets a value indicating whether the watcher must read its keys when <see cref="IsCovered"/> is true.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the watcher must read all its keys as soon as <see cref="IsCovered"/> is true.
+    /// </summary>
     public bool NeedsFullRead => HasUnreportedGap || _isPartial;
 
     /// <summary>Gets a value indicating whether a watched shard has moved since the watcher last read all its keys.</summary>
     public bool HasMoved => HasStarted && !AreEqual(_expected, _read.Fingerprints);
 
-    /// <summary>Gets a value indicating whether every cell has confirmed that it reports the changes of its shards.</summary>
+    /// <summary>Gets a value indicating whether every followed cell has confirmed that it serves the expected shards.</summary>
     public bool IsCovered => Cells.All(IsConfirmed);
 
-    /// <summary>Gets a value indicating whether the latest response of a cell contradicts the newest known map.</summary>
+    /// <summary>Gets a value indicating whether any cell's reported shards differ from the newest known cluster map.</summary>
     public bool HasConflict => !_reported.Keys.All(IsConfirmed);
 
-    /// <summary>Returns true if a cell's latest response agrees with the newest known map.</summary>
+    /// <summary>Returns true if the shards that a cell last reported match the newest known cluster map.</summary>
     public bool IsConfirmed(int cell) => _reported.TryGetValue(cell, out var reported) && reported == _expected[cell];
 
-    /// <summary>Switches to the newest known map, which may change <see cref="Cells"/>.</summary>
+    /// <summary>Switches to the newest known cluster map, which may change <see cref="Cells"/>.</summary>
     public void SetMap(ClusterMap? map)
     {
         if (ReferenceEquals(map, _map))
@@ -79,7 +82,7 @@ internal sealed class WatchCoverage
             _reported.Remove(cell);
     }
 
-    /// <summary>Passes a response of one of the <see cref="Cells"/> to the watcher's reader for that cell.</summary>
+    /// <summary>Processes a watch response from one of the <see cref="Cells"/>, using that cell's reader.</summary>
     /// <returns>The states to report to the application, and the keys that the caller must read itself.</returns>
     public (WatchedState[] Changes, Key[] KeysToRead) ProcessResponse(
         int cell,
@@ -93,8 +96,8 @@ internal sealed class WatchCoverage
         var hasGap = WatchReader.RequiresFullRead(response);
         var (changes, keysToRead) = reader.ProcessResponse(response, arrivedMs, needsValue);
         OnResponse(cell, response.Fingerprint, hasGap);
-        // Record the full read before it starts, because it may have to wait for another cell. This prevents the restarted watch
-        // from reporting older states in the meantime.
+        // After a gap, the watcher reads all its keys again, but may first have to wait for another cell. Notify the reader now,
+        // so that it reports no outdated states during that wait.
         if (hasGap && !OnlyChanges)
             reader.OnListed(nowMs);
         return (
@@ -103,7 +106,9 @@ internal sealed class WatchCoverage
         );
     }
 
-    /// <summary>Records the fingerprint that one of the <see cref="Cells"/> has reported.</summary>
+    /// <summary>
+    /// Records the fingerprint (a hash of the watched shards) that one of the <see cref="Cells"/> has reported.
+    /// </summary>
     /// <param name="cell">The number of the cell.</param>
     /// <param name="fingerprint">The fingerprint in the response.</param>
     /// <param name="hasGap">True if the cell may have omitted changes.</param>
@@ -127,8 +132,8 @@ internal sealed class WatchCoverage
     public bool MayRead(int cell) => IsConfirmed(cell) || _reported[cell] == _read.Fingerprints.GetValueOrDefault(cell);
 
     /// <summary>
-    /// Records that the watcher starts to read all its keys. A watcher that lists no keys need not wait for
-    /// <see cref="IsCovered"/>, but it then reports another gap when the remaining cells have confirmed their shards.
+    /// Records that the watcher is about to read all its keys. A watcher that only reports changes may call this method before
+    /// <see cref="IsCovered"/> is true, but then reports another gap when the remaining cells have confirmed their shards.
     /// </summary>
     /// <returns>True if the caller must call <see cref="WatchReader.OnListed"/> for every cell after the read.</returns>
     public bool OnFullRead()
@@ -141,10 +146,10 @@ internal sealed class WatchCoverage
         return maySeeOlderStates;
     }
 
-    /// <summary>Returns the token that covers the delivered changes of a cell, or null if there is none.</summary>
+    /// <summary>Returns the resume token for the changes delivered from a cell, or null if there is none.</summary>
     public WatchToken? GetToken(int cell) => _tokens.GetValueOrDefault(cell);
 
-    /// <summary>Records that the changes that a cell's token covers are being delivered.</summary>
+    /// <summary>Stores a cell's resume token when the changes up to that token are delivered.</summary>
     public void SetToken(int cell, WatchToken token) => _tokens[cell] = token;
 
     /// <summary>Returns the parts of the resume token, or null while the watcher cannot resume without a gap.</summary>

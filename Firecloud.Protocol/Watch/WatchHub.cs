@@ -114,7 +114,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     /// <summary>
     /// Switches to a new cluster configuration. If a member has been replaced, the local copy of that member's change log is
-    /// discarded. The watchers of shards that have moved are restarted, so that they receive the new fingerprint immediately.
+    /// discarded. The watchers of shards that have moved are restarted, so that they learn of the move immediately.
     /// </summary>
     public void SetConfiguration(Configuration next, long nowMs)
     {
@@ -247,8 +247,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var tailed = WatchQuorumMembers & responding;
         var suspension = _configuration.Placement.SuspensionReason;
         var hasNoQuorum = nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding);
-        // Failing reads reject only the watchers of the affected keys. A single key can be unreadable, because a transaction of
-        // an unavailable cell has locked it.
+        // If reads keep failing, reject only the watchers of the affected keys. A single key can be unreadable while it is locked
+        // by a transaction that depends on an unavailable cell.
         var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {

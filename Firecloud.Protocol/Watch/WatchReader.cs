@@ -67,7 +67,7 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         return (changes, keysToRead);
     }
 
-    /// <summary>Records that the caller may have seen a newer state of any key, for example in a listing.</summary>
+    /// <summary>Records that the caller has read all watched keys, so that notifications in flight may be outdated.</summary>
     public void OnListed(long nowMs)
     {
         _listedMs = nowMs;

@@ -5,8 +5,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Computes the fingerprints with which a watcher checks that the cells that it follows serve all watched shards. See "Watches
-/// and published messages" in docs/internals/cells.md.
+/// Computes fingerprints, which are hashes of the watched shards that a cell serves. A watcher compares them to detect shard
+/// moves. See "Watches and published messages" in docs/internals/cells.md.
 /// </summary>
 internal static class WatchedShards
 {
@@ -30,14 +30,14 @@ internal static class WatchedShards
         {
             writer.WriteInt32(shard);
             writer.WriteVarint(map.Shards[shard].Epoch); // The epoch reveals that a shard has moved away and back.
-            // Change the fingerprint when an import ends, so that watchers read their keys again. During the import, fetching a
-            // record from the source cell can complete a write that no change log reports.
+            // Change the fingerprint when a shard's import ends, so that watchers read their keys again. During the import,
+            // fetching a record from the source cell can complete a write that no change log reports.
             writer.WriteByte(map.Shards[shard].Source is null ? (byte)0 : (byte)1);
         }
         return XxHash3.HashToUInt64(writer.WrittenSpan, seed: cell) | 1;
     }
 
-    /// <summary>Returns the fingerprint of every cell that serves a watched shard, by the number of the cell.</summary>
+    /// <summary>Returns the shard fingerprints of all cells that serve a watched shard, keyed by cell number.</summary>
     /// <inheritdoc cref="GetFingerprint"/>
     public static Dictionary<int, ulong> GetFingerprints(ClusterMap? map, Key? key) =>
         (map is null ? [0] : GetShards(map, key).Select(shard => map.Shards[shard].Cell).Distinct()).ToDictionary(

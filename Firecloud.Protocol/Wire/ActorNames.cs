@@ -18,9 +18,9 @@ internal static class ActorNames
     /// <summary>The name of the actor that executes admin commands. Only peers with the members' secret can reach it.</summary>
     public const string Master = "master";
 
-    /// <summary>The actor that deletes idle commit slots.</summary>
+    /// <summary>The name of the actor that deletes the idle commit slots of transactions.</summary>
     public const string SlotCleaner = "slot-cleaner";
 
-    /// <summary>The actor that deletes the unreachable pages of trees.</summary>
+    /// <summary>The name of the actor that deletes unreachable B-tree pages.</summary>
     public const string PageCollector = "page-collector";
 }

@@ -3,7 +3,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the cluster map, the commands that change it, and the records of a move.</summary>
+/// <summary>
+/// Encodes and decodes the cluster map, the commands that change it, and the records that a shard move transfers.
+/// </summary>
 internal static class CellCodec
 {
     public static void Write(ByteWriter writer, Placement placement)
@@ -42,7 +44,7 @@ internal static class CellCodec
         }
     }
 
-    /// <summary>Reads a placement.</summary>
+    /// <summary>Reads a placement, which consists of a cell's number, its status and its copy of the cluster map.</summary>
     /// <param name="reader">The reader.</param>
     /// <param name="shardCount">The number of shards that the map must have, or null to accept any number.</param>
     public static Placement ReadPlacement(ref ByteReader reader, int? shardCount = null)
@@ -72,8 +74,8 @@ internal static class CellCodec
         }
         var ids = cells.Select(cell => cell.Id).ToHashSet();
         var map = new ClusterMap(clusterId, cells, shards) { Balancer = balancer };
-        // Cell 0 may be missing from the map of a new cell that has not received the cluster's map yet. The pinned shard must
-        // never move, because the replicas would then erase their configuration record.
+        // Cell 0 may be missing from the map of a new cell that has not received the cluster's map yet. The pinned shard stores
+        // the configuration record and must never move, because the replicas would then erase that record.
         var isValid =
             cells.Zip(cells.Skip(1)).All(pair => pair.First.Id < pair.Second.Id)
             && ids.Contains(own)
@@ -176,7 +178,7 @@ internal static class CellCodec
             ReplicaCodec.ReadCrashVector(ref reader)
         );
 
-    /// <summary>Encodes a record that the target cell of a shard move has requested. The reply carries it as its value.</summary>
+    /// <summary>Encodes a record that the target cell of a shard move has requested, for use as the reply's value.</summary>
     public static byte[] EncodePulled(Record record, RecordVersion purgeWatermark)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0, (int)record.SizeInBytes);
@@ -185,7 +187,7 @@ internal static class CellCodec
         return writer.ToArray();
     }
 
-    /// <summary>Decodes the result of a pull, or returns null if the bytes are malformed.</summary>
+    /// <summary>Decodes a record fetched from the source cell of a shard move. Returns null if the bytes are malformed.</summary>
     public static (Record Record, RecordVersion PurgeWatermark)? DecodePulled(byte[]? bytes)
     {
         var reader = new ByteReader(bytes, Votes.MaxMembers, 0);

@@ -112,7 +112,10 @@ internal enum MessageKind : byte
     /// </summary>
     RefreshRequest = 29,
 
-    /// <summary>An owner has finished a batch. See <see cref="Firecloud.Protocol.Messages.RefreshResponse"/>.</summary>
+    /// <summary>
+    /// A shard owner's confirmation that it has processed a batch of keys from a refresh request. See
+    /// <see cref="Firecloud.Protocol.Messages.RefreshResponse"/>.
+    /// </summary>
     RefreshResponse = 60,
 
     /// <summary>A heartbeat between members. See <see cref="Firecloud.Protocol.Messages.Heartbeat"/>.</summary>
@@ -171,7 +174,9 @@ internal enum MessageKind : byte
     /// <summary>One page of a replica's records in a range. See <see cref="Messages.RangePage"/>.</summary>
     RangePage = 44,
 
-    /// <summary>The principals that are active at a member. See <see cref="Messages.ActivityReport"/>.</summary>
+    /// <summary>
+    /// A report of the users and clients that are active at a member. See <see cref="Messages.ActivityReport"/>.
+    /// </summary>
     ActivityReport = 45,
 
     /// <summary>Messages that a user has published at a member. See <see cref="Messages.PublishBatch"/>.</summary>
@@ -195,22 +200,22 @@ internal enum MessageKind : byte
     /// <summary>A request for the subscriptions at a member. See <see cref="Messages.SubscriptionQuery"/>.</summary>
     SubscriptionQuery = 51,
 
-    /// <summary>A part of the subscriptions at a member. See <see cref="Messages.SubscriptionReport"/>.</summary>
+    /// <summary>One page of a member's pub/sub subscriptions. See <see cref="Messages.SubscriptionReport"/>.</summary>
     SubscriptionReport = 52,
 
-    /// <summary>A request for the deletion of idle commit slots. See <see cref="Messages.CleanupRequest"/>.</summary>
+    /// <summary>A request to delete idle transaction commit slots. See <see cref="Messages.CleanupRequest"/>.</summary>
     CleanupRequest = 53,
 
-    /// <summary>A request for one cell's part of a range. See <see cref="Messages.CellRangeRequest"/>.</summary>
+    /// <summary>A request for one cell's part of a key range. See <see cref="Messages.CellRangeRequest"/>.</summary>
     CellRangeRequest = 54,
 
-    /// <summary>One cell's part of a range. See <see cref="Messages.CellRangeResponse"/>.</summary>
+    /// <summary>One cell's part of a key range. See <see cref="Messages.CellRangeResponse"/>.</summary>
     CellRangeResponse = 55,
 
     /// <summary>Records of shards that are moving to the receiver's cell. See <see cref="Messages.Ingest"/>.</summary>
     Ingest = 56,
 
-    /// <summary>The acknowledgement of ingested records. See <see cref="Messages.IngestAck"/>.</summary>
+    /// <summary>The acknowledgement of records received during a shard move. See <see cref="Messages.IngestAck"/>.</summary>
     IngestAck = 57,
 
     /// <summary>A backup's request to a replica. See <see cref="Messages.SnapshotRequest"/>.</summary>

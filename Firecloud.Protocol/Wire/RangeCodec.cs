@@ -8,7 +8,7 @@ internal static class RangeCodec
 {
     private const int MinEntryBytes = 15;
 
-    // The flags of a request and of a page request.
+    // The flag bits of range requests and range page requests.
     private const byte IsReverse = 1;
     private const byte WithValues = 2;
     private const byte WithStatistics = 4;
@@ -18,23 +18,23 @@ internal static class RangeCodec
     private const byte IsBulk = 64;
     private const byte HasLeadHash = 128;
 
-    // The flags of a page.
+    // The flag bits of a range page.
     private const byte HasMore = 1;
     private const byte HasRecords = 2;
     private const byte IsSame = 4;
     private const byte HasLastSkipped = 8;
     private const byte IsErasing = 16;
 
-    // The flags of a response.
+    // The flag bits of a range response.
     private const byte HasRemaining = 1;
     private const byte IsRefused = 2;
     private const byte HasStatistics = 4;
 
-    // The flags of statistics.
+    // The flag bits of range statistics.
     private const byte IsCurrent = 1;
     private const byte HasDuplicates = 2;
 
-    // The flags of an entry.
+    // The flag bits of a range entry.
     private const byte HasValue = 1;
     private const byte IsTombstone = 2;
     private const byte IsUnaccepted = 4;

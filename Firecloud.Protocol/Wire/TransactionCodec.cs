@@ -2,7 +2,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the fields of a transaction's operations that follow the kind, the flags and the value.</summary>
+/// <summary>
+/// Encodes and decodes the transaction-specific fields of an operation, which follow its kind, flags and value.
+/// </summary>
 internal static class TransactionCodec
 {
     public static void Write(ByteWriter writer, Operation operation)

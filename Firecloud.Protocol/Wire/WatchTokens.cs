@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Converts watch resume tokens to and from text.</summary>
 internal static class WatchTokens
 {
-    // The first byte of a token with cell numbers. Any other token starts with its number of log positions, which is lower.
+    // The first byte of a multi-cell token. A single-cell token starts with its log position count, which is always smaller.
     private const byte HasCells = 0x7F;
     private const int MinPartBytes = 10;
 

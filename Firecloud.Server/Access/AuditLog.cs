@@ -14,7 +14,7 @@ namespace Firecloud.Server.Access;
 /// <param name="time">The clock that limits the rate of warnings and of entries for refusals.</param>
 internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
-    // Percent-encoding triples the length of a key, and must not push the key out of the entry.
+    // Long enough for the HTTP method and a path with a percent-encoded key, which can be three times as long as the raw key.
     private const int MaxRequestLength = 32 + 3 * AuditWriter.MaxArgumentBytes;
 
     private const string Nobody = "(nobody)";
@@ -25,13 +25,15 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     /// <summary>Gets the kinds of commands that are logged.</summary>
     public AuditKind Kind => kind;
 
-    /// <summary>Gets or sets the output that the entries reach. Audited requests wait while it has a backlog.</summary>
+    /// <summary>Gets or sets the log writer that receives audit entries. Audited requests wait while it has a backlog.</summary>
     public LogWriter Output { get; set; } = LogWriter.Output;
 
-    /// <summary>Returns true if admin commands, or otherwise writes, are logged.</summary>
+    /// <summary>Returns true if a command must be audited. Pass true for an admin command, or false for a write.</summary>
     public bool Includes(bool isAdmin) => kind == AuditKind.Writes || (isAdmin && kind == AuditKind.Admin);
 
-    /// <summary>Logs the number of refusals that have only been counted so far. A listener calls this when it stops.</summary>
+    /// <summary>
+    /// Logs how many refused requests were omitted from the log by rate limiting. Called when a listener stops.
+    /// </summary>
     public void LogRefusalCounts() => _writer.EndInterval();
 
     /// <summary>

@@ -46,7 +46,7 @@ internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, ID
 
         void Run()
         {
-            // The continuations run synchronously, up to the next operation for which the handshake must wait.
+            // SetResult resumes the handshake synchronously on this thread, until the handshake next awaits I/O.
             foreach (var turn in turns.GetConsumingEnumerable())
                 turn.SetResult();
         }
@@ -62,7 +62,7 @@ internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, ID
         var turn = new TaskCompletionSource();
         Turns.Add(turn, cancellationToken);
         await turn.Task.ConfigureAwait(false);
-        // The second read fails if the connection was aborted or has timed out in the meantime.
+        // Read the same bytes again on the handshake thread. This throws if the connection was aborted or timed out while queued.
         return await _input.ReadAsync(cancellationToken).ConfigureAwait(false);
     }
 }

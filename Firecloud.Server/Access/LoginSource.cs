@@ -18,7 +18,9 @@ internal sealed class LoginSource(string name)
 
     public string Name => name;
 
-    /// <summary>Gets the semaphore that admits one login attempt at a time. Only its holder may call the methods.</summary>
+    /// <summary>
+    /// Gets the semaphore that admits one login attempt at a time. Only its holder may call this class's methods.
+    /// </summary>
     public SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>
@@ -26,11 +28,13 @@ internal sealed class LoginSource(string name)
     /// </summary>
     public long ScheduleOrder { get; set; }
 
-    /// <summary>Returns the milliseconds until a password for the user may be verified, or zero or less if it may now.</summary>
+    /// <summary>Returns the delay before the user's next password check, in milliseconds. Zero or less means no delay.</summary>
     public long GetRemainingDelayMs(string user, long nowMs) =>
         Math.Max(_allUsers.UntilMs, _knownUsers.GetValueOrDefault(user)?.UntilMs ?? 0) - nowMs;
 
-    /// <summary>Returns true if a password for the user may be compared with the cached one.</summary>
+    /// <summary>
+    /// Returns true if throttling currently allows the user's password to be checked against the credential cache.
+    /// </summary>
     public bool MayUseCache(string user, long nowMs) => _knownUsers.GetValueOrDefault(user, _allUsers).UntilMs <= nowMs;
 
     /// <summary>Records a successful login. Earlier failures still count, because they may be another client's.</summary>

@@ -19,10 +19,12 @@ internal sealed class RevocationLists
             throw new CryptographicException("The file contains no revocation list.");
     }
 
-    /// <summary>Gets the time from which an issuer has no valid list.</summary>
+    /// <summary>Gets the earliest time at which any issuer's revocation lists have all expired.</summary>
     public DateTimeOffset Expiry => _lists.GroupBy(list => list.IssuerDN.ToString()).Min(lists => lists.Max(GetExpiry));
 
-    /// <summary>Checks a chain that starts with a client certificate, whose issuer must have an unexpired list.</summary>
+    /// <summary>
+    /// Checks a client certificate chain for revocation. The client certificate's issuer must have an unexpired CRL.
+    /// </summary>
     /// <param name="chain">The chain, up to and including its root.</param>
     /// <param name="validUntil">The expiry time of the chain.</param>
     public TrustDecision Check(IReadOnlyList<X509Certificate2> chain, DateTimeOffset validUntil)

@@ -10,7 +10,7 @@ using Firecloud.Transport.Settings;
 
 namespace Firecloud.Server.Access;
 
-/// <summary>Holds the node's current certificate and its current trust in clients. Any thread can read them.</summary>
+/// <summary>Holds the node's current TLS certificate and its rules for client certificates. Any thread can read them.</summary>
 internal sealed class ServerTls : IDisposable
 {
     // The OID id-kp-serverAuth, defined in RFC 5280, section 4.2.1.12.
@@ -32,7 +32,7 @@ internal sealed class ServerTls : IDisposable
     /// <summary>True if clients must present a certificate.</summary>
     public bool RequiresClientCertificate => _clients is not null;
 
-    /// <summary>Gets the expiry times of the loaded files.</summary>
+    /// <summary>Gets the expiry times of the loaded certificates and revocation lists.</summary>
     public TlsStatus Status =>
         new(
             GetExpiry(_certificate).ToUnixTimeMilliseconds(),
@@ -44,12 +44,15 @@ internal sealed class ServerTls : IDisposable
     /// <exception cref="ConfigurationException">A configured file is missing, unreadable or invalid.</exception>
     public static ServerTls? Load(SecuritySettings settings) => settings.Certificate.Length == 0 ? null : new ServerTls(settings);
 
-    /// <summary>Loads the files of a node, and follows the node's reloads until the result is disposed.</summary>
+    /// <summary>Loads a node's TLS files, and reloads them on every settings reload until the result is disposed.</summary>
     /// <inheritdoc cref="Load"/>
     public static ServerTls? LoadAndFollow(FirecloudNode node) =>
         LoadAndFollow(node.Reloader, status => node.Counters.Tls = status);
 
-    /// <summary>Follows a reloader until the result is disposed, and reports the expiry times after each load.</summary>
+    /// <summary>
+    /// Loads the TLS files, and reloads them on every settings reload until the result is disposed. The callback receives the
+    /// expiry times after each load.
+    /// </summary>
     /// <inheritdoc cref="Load"/>
     public static ServerTls? LoadAndFollow(SettingsReloader reloader, Action<TlsStatus> onLoaded)
     {
@@ -78,7 +81,8 @@ internal sealed class ServerTls : IDisposable
     {
         using var next = new ServerTls(settings);
         var (certificate, clients, status) = (next.Certificate, next.Clients, next.Status);
-        // A certificate that expired while it was in use must not block the reload of other credentials.
+        // Reject an expired certificate only if the current one is still valid. Otherwise, an expiry would block the reload of
+        // other credentials.
         if (GetExpiry(certificate) < TlsFiles.Now && GetExpiry(_certificate) >= TlsFiles.Now)
         {
             throw new ConfigurationException(

@@ -11,7 +11,7 @@ internal static class TlsFiles
     /// <summary>Gets the time of the system clock, which <see cref="X509Chain"/> also uses to check validity periods.</summary>
     public static DateTimeOffset Now => TimeProvider.System.GetUtcNow();
 
-    /// <summary>Reads and parses the file of a setting.</summary>
+    /// <summary>Reads and parses the file that a setting names.</summary>
     /// <exception cref="ConfigurationException">The file is missing, unreadable or invalid.</exception>
     public static T Read<T>(string setting, string file, Func<byte[], T> parse)
     {

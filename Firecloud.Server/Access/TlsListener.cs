@@ -141,7 +141,8 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         }
     }
 
-    // Polling covers reloads, expiry, and handshakes that were in progress during a reload.
+    // Periodically revalidates the client certificates of open sessions. Polling detects expiry and reloaded trust settings, even
+    // for a handshake that was in progress during the reload.
     private async Task RevalidateAsync(CancellationToken stopping)
     {
         using var timer = new PeriodicTimer(RevalidationInterval);

@@ -131,7 +131,7 @@ internal sealed class UserRegistry
         {
             if (isThrottled)
             {
-                // The password is known to be wrong only if the cache holds all passwords of the user.
+                // A cache miss proves that the password is wrong only if all of the user's valid passwords are cached.
                 if (passwords.All(_validCredentials.Values.Contains))
                     RememberFailure(attempt);
                 return Throttled();

@@ -85,7 +85,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     {
         if (Kv739Request.TryParse(text) is not { } request)
             return;
-        // The client sends the request again, so dropping it slows the client down until the log has caught up.
+        // Drop the PUT while the audit log has a backlog. The client retries, so this acts as backpressure.
         if (request.IsPut && _audit.Includes(isAdmin: false) && _audit.Output.HasAuditBacklog)
             return;
         // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
@@ -135,8 +135,8 @@ internal sealed class Kv739Server : IAsyncDisposable
         _audit.LogCommand(_node.Settings.Access.Anonymous, client, request.IsPut ? "PUT" : "GET", [request.Key], outcome);
     }
 
-    // The claim and the write are internal requests. The request metrics count them together as one put, and skip a copy of a
-    // request that was already claimed.
+    // A PUT takes several internal requests, because its ID is stored for deduplication first. The request metrics count them as
+    // one put, and ignore duplicate PUTs.
     private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
     {
         var start = Stopwatch.GetTimestamp();
@@ -155,8 +155,8 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
         var key = new Key(request.Key);
         var claim = ReservedKeys.CreateInShard(key.ShardHash, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
-        // Read the version for the claim from the key's owner. The locally known lower bound is too low if the shard has had no
-        // owner since a restart, and the outcome of the PUT would then be unknown.
+        // Deduplication needs a lower bound for the PUT's version, so read the current version from the key's owner. The locally
+        // known bound is too low if the shard has had no owner since a restart, which would make the PUT's outcome unknown.
         var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
         var read = await RunAsync(peek, client);
         if (read.Kind != ResultKind.Done)

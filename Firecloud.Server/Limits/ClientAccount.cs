@@ -63,7 +63,9 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// <summary>Gets the identity under which fair queues schedule the client's work.</summary>
     public Flow Flow { get; private set; } = new(principal);
 
-    /// <summary>Gets or sets the last phase of a throttled transaction, for which the client's next transaction waits.</summary>
+    /// <summary>
+    /// Gets or sets the task that releases a throttled transaction's locks. The client's next transaction waits for this task.
+    /// </summary>
     public Task? ThrottledFinish { get; set; }
 
     /// <summary>
@@ -72,7 +74,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// </summary>
     public CancellationToken Terminated { get; init; }
 
-    /// <summary>Gets a token that is canceled shortly after the client's input has ended. It stops long reads.</summary>
+    /// <summary>Gets a token that is canceled shortly after the client's input has ended. It stops slow read commands.</summary>
     public CancellationToken ReadsStopped { get; init; }
 
     /// <summary>Gets or sets the callback that closes the connection after an eviction. It runs on the thread pool.</summary>
@@ -142,7 +144,9 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
             throw new OperationCanceledException();
     }
 
-    /// <summary>Throttles the client until it has waited for the processor time that it owes, or has disconnected.</summary>
+    /// <summary>
+    /// Delays the client to compensate for the excess processor time that it has used. A disconnect ends the delay.
+    /// </summary>
     public Task PayDebtAsync() => IsInDebt ? TakeEmptyTurnsAsync() : Task.CompletedTask;
 
     /// <summary>Charges the elapsed time of a completed unit of work to the client.</summary>

@@ -8,13 +8,17 @@ namespace Firecloud.Server.Limits;
 /// <summary>Bounds the memory of client connections that does not count toward the shared memory limit.</summary>
 internal static class ClientOverhead
 {
-    /// <summary>The estimated maximum of uncharged bytes per connection, with the smallest read-ahead.</summary>
+    /// <summary>
+    /// The estimated maximum memory per connection that the memory limit does not track, assuming the smallest read-ahead buffer.
+    /// </summary>
     public const int BytesPerClient = 64 * 1024;
 
-    /// <summary>The number of unsent bytes from which a flush waits, so that the client is charged for its output.</summary>
+    /// <summary>
+    /// A flush waits once this many bytes are unsent, so that unread output counts toward the client's memory usage.
+    /// </summary>
     public const int WriteBufferBytes = 4 * 1024;
 
-    /// <summary>The number of clients up to which connections keep the collections of a long pipeline for reuse.</summary>
+    /// <summary>The client count above which connections shrink their internal collections after a long pipeline.</summary>
     public const int MaxClientsWithSpareCapacity = 256;
 
     /// <summary>The capacity up to which a collection is never trimmed, in elements.</summary>
@@ -23,7 +27,7 @@ internal static class ClientOverhead
     private const int MinReadAheadBytes = 16 * 1024;
     private const int MaxReadAheadBytes = 64 * 1024;
 
-    /// <summary>Returns the number of clients whose uncharged memory fits into half of the available memory.</summary>
+    /// <summary>Returns the maximum number of clients whose connection overhead fits into half of the available memory.</summary>
     /// <param name="availableBytes">The memory that is available to the runtime, in bytes.</param>
     public static int GetMaxClients(long availableBytes) => (int)Math.Clamp(availableBytes / 2 / BytesPerClient, 1, int.MaxValue);
 

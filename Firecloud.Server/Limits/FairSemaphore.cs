@@ -3,8 +3,8 @@ using Firecloud.Protocol.Fairness;
 namespace Firecloud.Server.Limits;
 
 /// <summary>
-/// Lets principals wait for a part of a capacity, such as bytes of memory. Released capacity goes first to the principal that
-/// holds the least, and a principal's flows take turns. This class is thread-safe.
+/// A weighted semaphore that shares a capacity, such as bytes of memory, among principals (users or clients). Released capacity
+/// goes first to the principal that holds the least, and that principal's request flows take turns. This class is thread-safe.
 /// </summary>
 /// <param name="capacity">The amount that all principals share.</param>
 /// <param name="time">The clock that measures timeouts.</param>
@@ -28,14 +28,14 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
     /// <summary>Gets the amount that all principals hold.</summary>
     public long Used => Volatile.Read(ref _used);
 
-    /// <summary>Acquires an amount if it fits now. The caller must release it later.</summary>
+    /// <summary>Acquires an amount if it is available without waiting. The caller must release it later.</summary>
     public bool TryAcquire(string principal, long amount)
     {
         lock (_lock)
             return TryTake(principal, amount);
     }
 
-    /// <summary>Waits until an amount fits, and acquires it. The caller must release it later.</summary>
+    /// <summary>Waits until an amount is available, and acquires it. The caller must release it later.</summary>
     /// <returns>True if the amount was acquired, or false if the timeout passed first.</returns>
     /// <exception cref="OperationCanceledException">The token was canceled, and nothing was acquired.</exception>
     public async Task<bool> TryAcquireAsync(Flow flow, long amount, TimeSpan timeout, CancellationToken cancellationToken)
@@ -104,7 +104,7 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
         }
     }
 
-    // Returns the principal to serve next, or null if no principal's next waiter fits. It also removes empty queues.
+    // Returns the principal to serve next, or null if no principal's next request can be granted. Also removes empty queues.
     private string? SelectPrincipal()
     {
         var (selected, lowest) = ((string?)null, (long.MaxValue, long.MaxValue));

@@ -12,8 +12,8 @@ namespace Firecloud.Server.Limits;
 internal sealed class FairWorkQueue : IDisposable
 {
     /// <summary>
-    /// The longest pause that one turn can cause. It is short, because a measured time includes the time for which the thread was
-    /// descheduled.
+    /// The maximum pause after one work item. The cap is low, because an item's measured duration includes any time for which the
+    /// thread was descheduled.
     /// </summary>
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
@@ -31,12 +31,12 @@ internal sealed class FairWorkQueue : IDisposable
     /// <summary>Gets a value indicating whether the caller runs on one of the queue's threads.</summary>
     public bool IsCurrentThread => Thread.CurrentThread == _first.Thread || Thread.CurrentThread == _second.Thread;
 
-    /// <summary>Gets the number of turns that are waiting.</summary>
+    /// <summary>Gets the number of queued work items.</summary>
     public int Count => _turns.Count;
 
     /// <summary>
-    /// Returns an awaitable that resumes the caller on the queue's thread with the result true. The turn lasts until the caller
-    /// next waits, which should be within a few milliseconds. A dropped turn resumes the caller with the result false.
+    /// Returns an awaitable that resumes the caller on the queue's thread. The caller's turn on that thread lasts until its next
+    /// await, which should be within a few milliseconds. The result is true if the turn was granted, or false if it was dropped.
     /// </summary>
     /// <param name="flow">The flow that is charged. Its turns are dropped when it is closed.</param>
     /// <param name="cost">The processor time for which the flow is charged.</param>
@@ -46,7 +46,8 @@ internal sealed class FairWorkQueue : IDisposable
         new(this, flow, cost, spentElsewhere, isObsolete);
 
     /// <summary>
-    /// Lets the work of other principals run concurrently with the caller's turn. Has no effect outside a turn.
+    /// Marks the current work item as long, so that the other worker thread serves other principals in the meantime. Has no
+    /// effect outside the queue's threads.
     /// </summary>
     public void MarkTurnAsLong()
     {
@@ -109,7 +110,7 @@ internal sealed class FairWorkQueue : IDisposable
         }
     }
 
-    // Blocks only the dedicated thread. A new turn does not end the pause, but disposing the queue does.
+    // Blocks only the worker thread. New work does not end the pause, but disposing the queue does.
     private void Pause(TimeSpan duration)
     {
         var startedAt = Stopwatch.GetTimestamp();
@@ -147,7 +148,7 @@ internal sealed class FairWorkQueue : IDisposable
     {
         public Thread? Thread { get; set; }
 
-        // The principal of the current turn and of the pause after it, or null if the thread is idle.
+        // The principal whose work this thread is running or pausing after, or null if the thread is idle.
         public string? Principal { get; set; }
 
         public bool IsLong { get; set; }
@@ -178,7 +179,7 @@ internal sealed class FairWorkQueue : IDisposable
 
         internal void Drop() => ThreadPool.QueueUserWorkItem(static resume => resume(), TakeContinuation(), preferLocal: false);
 
-        // Returns the time for which the queue must pause.
+        // Runs the work item, and returns its duration, which determines how long the queue then pauses.
         internal TimeSpan Run()
         {
             var startedAt = Stopwatch.GetTimestamp();
@@ -187,7 +188,8 @@ internal sealed class FairWorkQueue : IDisposable
             return Stopwatch.GetElapsedTime(startedAt) + spentElsewhere;
         }
 
-        // The idle thread may still reference its last turn, which must not keep the caller's buffers alive.
+        // Clears the continuation, because an idle thread may still reference this object and would keep the caller's buffers
+        // alive.
         private Action TakeContinuation() => Interlocked.Exchange(ref _continuation, null)!;
     }
 }

@@ -6,7 +6,7 @@ namespace Firecloud.Server.Limits;
 /// </summary>
 internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
 {
-    /// <summary>The size from which a buffer of a Redis client needs a reservation, in bytes.</summary>
+    /// <summary>The minimum buffer size for which a Redis client must reserve memory, in bytes.</summary>
     public const int MinBytes = 64 * 1024;
 
     // The time for which a stalled client keeps its reservation. Afterward, its buffers still count toward the eviction limit,
@@ -113,6 +113,6 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
         }
     }
 
-    // A disposed timer can still fire, and must not end the next reservation.
+    // Releases a stalled client's memory. Does nothing if the timer was canceled, because a disposed timer can still fire.
     private void OnStalled() => ReduceTo(_stallTimer is null ? long.MaxValue : 0);
 }

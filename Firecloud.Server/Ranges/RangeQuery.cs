@@ -6,7 +6,7 @@ using Firecloud.Protocol.Ranges;
 
 namespace Firecloud.Server.Ranges;
 
-/// <summary>The range that a RESP or HTTP client has specified. An option that the client omitted is null.</summary>
+/// <summary>The key range that a RESP or HTTP client has specified. An option that the client omitted is null.</summary>
 internal sealed record RangeQuery
 {
     public byte[]? Prefix { get; init; }

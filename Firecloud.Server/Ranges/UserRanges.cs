@@ -80,10 +80,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// The read can end early to bound its work, or before an unavailable cell. It never does so for a user with key prefixes,
     /// because the result must not depend on the keys of other users.
     /// </remarks>
-    /// <param name="first">The first leaf to read.</param>
-    /// <param name="end">The leaf before which the read ends at the latest.</param>
-    /// <param name="count">The read ends with the leaf in which it reaches this number of keys.</param>
-    /// <returns>The keys, and the first leaf that was not read.</returns>
+    /// <param name="first">The first hash bucket to read.</param>
+    /// <param name="end">The exclusive upper bound of the buckets to read.</param>
+    /// <param name="count">The read ends with the bucket in which it reaches this number of keys.</param>
+    /// <returns>The keys, and the first bucket that was not read.</returns>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
     {
@@ -163,7 +163,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     // the operation is proportional to its limit even if the range holds only tombstones.
     private static long GetMaxResponses(long limit) => MinResponses + limit / KeysPerResponse;
 
-    // A refusal is the last response, because it has no remaining interval.
+    // Yields the responses of a range read. A refusal ends the sequence, because it has no remaining interval.
     private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(
         KeyInterval interval,
         long limit,

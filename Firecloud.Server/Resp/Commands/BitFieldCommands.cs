@@ -132,7 +132,7 @@ internal static class BitFieldCommands
         return null;
     }
 
-    // A step without a number only reads.
+    // One GET, SET or INCRBY operation of a BITFIELD command. Number is null for GET.
     private sealed record Step(long Offset, int Width, bool IsSigned, long? Number, bool Increments, Overflow Overflow)
     {
         public long? Apply(byte[] value)

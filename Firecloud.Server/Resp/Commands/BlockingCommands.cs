@@ -4,12 +4,12 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Defines the blocking pops. A transaction or a script runs only their plan, which does not block.</summary>
+/// <summary>Defines the blocking pop commands, such as BLPOP. Inside a transaction or a script, they do not block.</summary>
 internal static class BlockingCommands
 {
     private const string PopSyntax = "key [key …] timeout";
 
-    // A timer cannot wait longer, so a larger timeout counts as infinite.
+    // The longest delay that a .NET timer supports. A larger timeout is treated as infinite.
     private const double MaxTimeoutMs = uint.MaxValue - 1;
 
     private static readonly KeyPositions PopKeys = new(1, -2, 1);
@@ -65,7 +65,7 @@ internal static class BlockingCommands
                     : new BlockingPop(call).RunAsync(keys == MoveKeys ? [call[1]] : keys.GetKeys(call.Arguments), timeout),
         };
 
-    // Returns the error, or null.
+    // Parses the timeout argument. Returns an error message, or null if the timeout is valid.
     private static string? ParseTimeout(CommandCall call, out TimeSpan timeout)
     {
         var text = call.Spec.Keys == CountedKeys ? call[1] : call.Arguments[^1];

@@ -10,7 +10,7 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>Implements the Redis CLIENT command and its subcommands.</summary>
 internal static class ClientCommand
 {
-    // The maximum length of each text that a session keeps, in bytes.
+    // The maximum length of a client-supplied string, such as the connection name, in bytes.
     private const int MaxNameBytes = 1024;
 
     private static readonly string[] SubcommandNames =

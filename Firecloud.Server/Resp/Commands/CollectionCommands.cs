@@ -14,7 +14,9 @@ internal static class CollectionCommands
     public const CommandFlags Writes = CommandFlags.Write;
     public const CommandFlags Fast = CommandFlags.Fast;
 
-    /// <summary>The maximum number of elements that a command sorts or combines, which it does in one step.</summary>
+    /// <summary>
+    /// The maximum number of elements that one command may sort or combine, because that work cannot be preempted.
+    /// </summary>
     public const int MaxSortedElements = 500_000;
 
     public const string NoKeys = "ERR numkeys should be greater than 0";
@@ -24,17 +26,20 @@ internal static class CollectionCommands
     public const string SizeDifference =
         "Each element is limited by `limits.value` (1 MiB by default). See [Collections](redis-protocol.md#collections).";
 
-    // The number of matching steps that a scan may take per byte of its elements. An ordinary pattern takes at most 3.
+    // The maximum number of glob matching steps per byte of scanned elements. An ordinary pattern takes at most 3.
     private const long MatchStepsPerByte = 6;
     private const long MinMatchSteps = 1 << 20;
     private const long DefaultScanCount = 10;
 
-    // Drawing and encoding this many elements takes about a millisecond.
+    // Randomly picking and encoding this many elements takes about a millisecond.
     private const int MaxShortPickCount = 4096;
 
     private static readonly CollectionQuery AllElements = new();
 
-    /// <summary>Defines a command on one key. As in Redis, its first letter other than B (blocking) indicates the type.</summary>
+    /// <summary>
+    /// Defines a single-key collection command. The first letter of its name, after any B (blocking) prefix, determines the
+    /// collection type.
+    /// </summary>
     public static CommandSpec Define(
         string name,
         int arity,
@@ -78,7 +83,9 @@ internal static class CollectionCommands
             IsExpensive = true,
         };
 
-    /// <summary>Returns false if an argument is the first word, true if it is the second, and null otherwise.</summary>
+    /// <summary>
+    /// Parses a choice of two keywords. Returns false for the first, true for the second, and null for anything else.
+    /// </summary>
     public static bool? ParseChoice(CommandCall call, int index, string first, string second) =>
         call.Is(index, first) ? false
         : call.Is(index, second) ? true
@@ -89,7 +96,7 @@ internal static class CollectionCommands
     /// <summary>Reads the collection in the command's first key, which is empty if the key does not exist.</summary>
     /// <param name="call">The command.</param>
     /// <param name="read">
-    /// Computes the result. It is rerun after missing pages are fetched, and must select the same elements.
+    /// Computes the result. It is rerun after missing B-tree pages are fetched, and must select the same elements.
     /// </param>
     /// <param name="respond">Writes the result.</param>
     public static ResponseWriter Read<T>(CommandCall call, Func<Collection, T> read, Action<RespWriter, T> respond)
@@ -112,7 +119,7 @@ internal static class CollectionCommands
         };
     }
 
-    /// <summary>Runs an edit and responds with the number of elements that it has changed.</summary>
+    /// <summary>Runs an operation that modifies a collection, and responds with the number of changed elements.</summary>
     public static ResponseWriter Edit(CommandCall call, Operation edit) =>
         Run(call, edit, (writer, request) => writer.Integer(request.Applied ? request.Result.Number : 0));
 
@@ -132,7 +139,7 @@ internal static class CollectionCommands
         return Respond(getResult, (writer, members) => writer.Integer(members.Count));
     }
 
-    /// <summary>Writes either the error of a computation or its elements.</summary>
+    /// <summary>Responds with the computed elements, or with the error if the computation failed.</summary>
     public static ResponseWriter Respond(
         Func<(string? Error, ArraySegment<CollectionMember> Members)> getResult,
         Action<RespWriter, ArraySegment<CollectionMember>> respond
@@ -154,7 +161,9 @@ internal static class CollectionCommands
     public static ResponseWriter Count(CommandCall call) =>
         Read(call, collection => collection.Count, (writer, count) => writer.Integer(count));
 
-    /// <summary>Looks up the names that follow the key. A command that accepts several names responds with an array.</summary>
+    /// <summary>
+    /// Looks up the fields or members that the arguments name. A command that accepts several names responds with an array.
+    /// </summary>
     /// <param name="call">The command.</param>
     /// <param name="respond">Writes the response for one element, which is null if it does not exist.</param>
     public static ResponseWriter LookUp(CommandCall call, Action<RespWriter, CollectionMember?> respond) =>
@@ -195,7 +204,8 @@ internal static class CollectionCommands
         // Cap the count at one more element than can fit, which is enough to trigger the size error below.
         var pickCount = (int)-Math.Max(count, -1 - (maxBytes / HashValue.FieldOverheadBytes));
         call.IsLong = pickCount > MaxShortPickCount;
-        // Repeat elements only while writing the response, because memory is reserved only for the elements that are read.
+        // A negative count allows duplicates. Expand them only while writing the response, because memory is reserved only for
+        // the elements that are read.
         return Read(call, ReadCandidates, (writer, read) =>
         {
             var (members, areDrawn) = read;

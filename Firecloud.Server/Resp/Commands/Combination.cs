@@ -82,7 +82,8 @@ internal sealed class Combination(SetOperator op, int inputCount)
             );
     }
 
-    // Except in a union, only the members of the first input can be in the result, so a larger input is only searched for them.
+    // Reads the members of each input. An intersection or difference can contain only members of the first input, so those are
+    // looked up in a much larger input instead of reading all of it.
     private CollectionMember[][] Read(Input[] inputs, Input first, long count, long maxBytes)
     {
         var total = inputs.Sum(input => input == first || IsSearched(input) ? count : input.Count);
@@ -101,7 +102,7 @@ internal sealed class Combination(SetOperator op, int inputCount)
             }
             catch (PagesMissingException)
             {
-                lacksPages = true; // Continue, so that the missing pages of all inputs are fetched together.
+                lacksPages = true; // Continue, so that the missing B-tree pages of all inputs are fetched together.
             }
             bytes += (IsSearched(input) ? candidates : members[input]).Sum(member => (long)member.Name.Count);
             CheckSize(input, bytes, maxBytes, "bytes");
@@ -153,7 +154,7 @@ internal sealed class Combination(SetOperator op, int inputCount)
     internal sealed record Input(Key Key, Collection Collection, long Count)
     {
         /// <summary>
-        /// Selects members, and attributes any corruption to this input's key instead of the key being executed.
+        /// Reads members of this input. A corruption error names this input's key, even during another key's operation.
         /// </summary>
         public CollectionMember[] Read(Func<Collection, IEnumerable<CollectionMember>> select)
         {

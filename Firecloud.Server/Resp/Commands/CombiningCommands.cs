@@ -104,8 +104,8 @@ internal static class CombiningCommands
         });
     }
 
-    // The read of the last key computes the result from all collections, because their sizes determine what to read from each.
-    // The reads specify no collection type, which keeps prefetching from running them out of order.
+    // Submits one read per key. The last read computes the result, because the sizes of all collections determine what to read
+    // from each. The reads specify no collection type, so that B-tree page prefetching does not run them out of order.
     private static Func<(string?, ArraySegment<CollectionMember>)> ReadInputs(
         CommandCall call,
         byte[][] keys,
@@ -128,7 +128,7 @@ internal static class CombiningCommands
             if (key != distinct[^1])
                 return;
             result = GetError() is null ? compute(Array.ConvertAll(keys, name => inputs[name])) : [];
-            inputs.Clear(); // Frees the fetched pages, which the collections would keep alive.
+            inputs.Clear(); // Frees the fetched B-tree pages, which the collections would keep alive.
         }
 
         // The commands for sorted sets also accept sets, whose members have the score 1.

@@ -120,7 +120,7 @@ internal static class ExpiryCommands
 
     private static ResponseWriter GetExpiry(CommandCall call, long unitMs, bool isAbsolute)
     {
-        // Unlike a get, a peek also returns the time of the key's owner, from which the remaining lifetime is computed.
+        // Use a peek instead of a get, because it also returns the shard owner's clock time, which is needed to compute the TTL.
         var get = call.Submit(call[1], TransactionStep.WaitingPeek);
         return writer =>
         {

@@ -229,7 +229,7 @@ internal static class KeyCommands
         return StringCommands.RespondWithApplied(SubmitCopy(call, replace).Put);
     }
 
-    // A large collection is copied element by element, because its pages cannot be shared with another key.
+    // A large collection is copied element by element, because its B-tree pages cannot be shared with another key.
     private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, bool replace)
     {
         var destination = replace ? null : call.Submit(call[2], Operation.Get);

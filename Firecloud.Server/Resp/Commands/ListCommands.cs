@@ -96,7 +96,9 @@ internal static class ListCommands
         ),
     ];
 
-    /// <summary>Moves an element between the ends that the third and fourth arguments name.</summary>
+    /// <summary>
+    /// Moves an element between lists. The third and fourth arguments select the LEFT or RIGHT end of each list.
+    /// </summary>
     public static ResponseWriter Move(CommandCall call) =>
         ParseChoice(call, 3, "LEFT", "RIGHT") is { } fromEnd && ParseChoice(call, 4, "LEFT", "RIGHT") is { } toEnd
             ? Move(call, fromEnd, toEnd)
@@ -107,7 +109,8 @@ internal static class ListCommands
     {
         byte[]? element = null;
         call.ReleaseElements = () => element = null;
-        // A rotation is a single edit, so that a list with one element is not deleted and keeps its expiration.
+        // If both keys are the same, rotate the list in one operation. A separate pop would delete a one-element list and lose
+        // its expiration.
         var destination = call[1].AsSpan().SequenceEqual(call[2])
             ? null
             : call.Submit(call[2], CollectionOperation.Read(ValueKind.List, _ => { }));
@@ -168,7 +171,7 @@ internal static class ListCommands
             Atomicity = CommandSpec.AtomicOverAllKeys,
         };
 
-    // The number in the result is the length of the list afterwards.
+    // Modifies a list. The operation's result contains the new length of the list.
     private static ResponseWriter EditList(
         CommandCall call,
         Func<TreeCollection, TreeCollection> edit,
@@ -270,7 +273,7 @@ internal static class ListCommands
             [.. ((TreeCollection)list).Search(call[2], rank < 0, maxLength).Skip(ToLimit(rank) - 1).Take(ToLimit(count ?? 1))];
     }
 
-    // The sign of a count is a direction, and 0 means no limit.
+    // Converts a Redis count argument to a limit. The sign is ignored, because it only selects the direction. 0 means no limit.
     private static int ToLimit(long count) =>
         count is 0 or > int.MaxValue or < -int.MaxValue ? int.MaxValue : (int)Math.Abs(count);
 }

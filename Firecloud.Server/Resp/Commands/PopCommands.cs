@@ -7,7 +7,7 @@ using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements the Redis commands that remove and return the first elements of a collection in some order.</summary>
+/// <summary>Implements the non-blocking Redis pop commands, such as LPOP, SPOP and ZPOPMIN.</summary>
 internal static class PopCommands
 {
     public static readonly CommandSpec[] All =
@@ -26,7 +26,7 @@ internal static class PopCommands
         DefinePopFirst("ZMPOP", "MIN | MAX", "ZPOPMIN or ZPOPMAX"),
     ];
 
-    /// <summary>Handles a command whose arguments, from the number of keys on, are those of LMPOP or ZMPOP.</summary>
+    /// <summary>Handles LMPOP, ZMPOP and their blocking forms, which take the same arguments from numkeys onward.</summary>
     public static ResponseWriter PopFirst(CommandCall call)
     {
         var (start, isList) = (call.Spec.Keys.CountAt + 1, call.Spec.RequiredKind == ValueKind.List);
@@ -66,7 +66,7 @@ internal static class PopCommands
             call.Submit(key, Operation.Get);
             pops.Add(call.SubmitDependent(key, () =>
                 {
-                    hasEnded = EndsSearch(previous) || (hasEnded && previous != pops[0]); // Ignores hasEnded from a previous run.
+                    hasEnded = EndsSearch(previous) || (hasEnded && previous != pops[0]); // Resets when the transaction retries.
                     return hasEnded ? null : operation;
                 }));
         }

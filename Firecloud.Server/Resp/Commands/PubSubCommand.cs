@@ -14,7 +14,8 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
 {
-    // A longer prefix of a pattern would make the query larger without excluding many more names.
+    // The maximum length of the pattern prefix that other nodes filter channel names by. A longer one would exclude few more
+    // names.
     private const int MaxPrefixBytes = 256;
 
     private readonly HashSet<(CellExchange, int)> _unresponsive = [];
@@ -103,7 +104,8 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
         };
     }
 
-    // Visits each distinct name once. A round covers the names up to the earliest end of an incomplete page.
+    // Visits each distinct name once by merging sorted pages from all nodes. Each round stops at the lowest final name among the
+    // pages that have a continuation.
     private async Task ForEachNameAsync(SubscriptionQuery query, Action<byte[]> visit)
     {
         while (true)

@@ -11,7 +11,7 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>Implements the commands that read or delete a whole range of keys, such as KEYS and FLUSHALL.</summary>
 internal static class RangeCommands
 {
-    /// <summary>The atomicity of a command that lists keys.</summary>
+    /// <summary>The documentation text that describes the atomicity of commands that list keys.</summary>
     public const string ListingAtomicity =
         "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
 
@@ -86,7 +86,7 @@ internal static class RangeCommands
     ];
 
     /// <summary>Returns the keys that match a pattern, and charges the connection for the time that matching takes.</summary>
-    /// <remarks>The keys are charged as memory, in addition to the bytes that the command already retains.</remarks>
+    /// <remarks>The keys count toward the client's memory usage, in addition to retainedBytes.</remarks>
     /// <exception cref="TimeoutException">The connection did not get a turn in the work queue.</exception>
     public static async Task<List<Key>> MatchAsync(CommandCall call, byte[] pattern, IReadOnlyList<Key> keys, long retainedBytes)
     {
@@ -115,7 +115,8 @@ internal static class RangeCommands
             : $"PARTIAL {command} deleted only {deletion.Deleted} keys. It is safe to retry. {error}";
     }
 
-    // A delete with an unknown outcome could still take effect after a later command, so the connection runs no further one.
+    // A delete with an unknown outcome could still take effect after a later command, so the connection then runs no more
+    // commands.
     private static async Task<RangeDeletion> DeleteAsync(CommandCall call, UserRanges ranges, KeyInterval interval, long limit)
     {
         var deletion = await ranges.DeleteAsync(interval, limit);

@@ -50,7 +50,7 @@ internal static class RespInfo
         return writer => writer.Verbatim(text.ToString());
     }
 
-    // Totals over all users become constants instead of being omitted, because clients expect the fields.
+    // Hides server-wide totals that would reveal other users' activity. They become constants, because clients expect the fields.
     private static object HideTotal(string name, object value) =>
         name switch
         {
@@ -110,8 +110,8 @@ internal static class RespInfo
             _ => await GetFirecloudFieldsAsync(server),
         };
 
-    // Clients send INFO whenever they connect, so only a request that names this section waits for the replicas. INFO must also
-    // work during an outage, in which the section has the counts of the local replica, or is empty if there are other cells.
+    // Clients send INFO whenever they connect, so wait for the replicas only if the keyspace section was requested explicitly.
+    // During an outage, fall back to the local replica's counts, or to an empty section if the cluster has several cells.
     private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
     {
         var (node, isNamed) = (call.Server.Node, call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace")));

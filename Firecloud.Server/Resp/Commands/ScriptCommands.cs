@@ -42,7 +42,7 @@ internal static class ScriptCommands
     private static Script? FindByHash(CommandCall call, int index) =>
         call[index].Length == HashLength ? call.Server.GetScripts(call.Session).Find(call.Text(index)) : null;
 
-    // The commands have no write flag, because the rights are checked for each command that the script calls.
+    // The commands have no write flag, because permissions are checked for each command that the script calls.
     private static CommandSpec CreateSpec(string name, CommandFlags flags, string summary) =>
         new(name, -3, flags)
         {

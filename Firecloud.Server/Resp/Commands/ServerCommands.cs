@@ -116,7 +116,7 @@ internal static class ServerCommands
         return call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT") ? Fail(SettingsAreFixed) : Subcommands.HandleUnmatched(call);
     }
 
-    // Returns null if the parameter may be set to the value, which then has no effect.
+    // Returns the error for a CONFIG SET parameter and value, or null if they are accepted. Accepted values have no effect.
     private static string? ValidateConfigSet(byte[][] pair) =>
         RedisEncodings.Thresholds.Any(threshold => CommandCall.Is(pair[0], threshold.Name)) ? null
         : !CommandCall.Is(pair[0], "notify-keyspace-events") ? SettingsAreFixed

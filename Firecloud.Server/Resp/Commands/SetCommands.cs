@@ -85,7 +85,7 @@ internal static class SetCommands
         DefineScan("SSCAN", "members of a set"),
     ];
 
-    // A refused step undoes the whole command, so the member is never removed without being added.
+    // Handles SMOVE. If either write is refused, both are rolled back, so the member is never lost.
     private static ResponseWriter Move(CommandCall call)
     {
         var (exists, isFound) = (false, false);

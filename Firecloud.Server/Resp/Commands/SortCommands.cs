@@ -7,7 +7,7 @@ using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements SORT and SORT_RO without the patterns that refer to other keys.</summary>
+/// <summary>Implements SORT and SORT_RO. BY and GET patterns that refer to other keys are not supported.</summary>
 internal static class SortCommands
 {
     private const string Syntax = "key [BY nosort] [LIMIT offset count] [GET #] [ASC | DESC] [ALPHA]";
@@ -88,7 +88,7 @@ internal static class SortCommands
         var order = isDescending ? CollectionOrder.Descending : CollectionOrder.Ascending;
         var query = new CollectionQuery { Order = order }.Take(Math.Max(0, offset), count);
         (string? Error, ArraySegment<CollectionMember> Members) result = default;
-        // A set has no order to keep, so it is sorted by name, as Redis does for STORE and in scripts.
+        // A set is unordered, so it is sorted alphabetically even with BY nosort, as Redis does for STORE and in scripts.
         var read = CollectionOperation.Read(null, collection => result =
                 collection.Type == ValueKind.Hash ? (RespErrors.WrongType, default)
                 : keepsOrder && collection.Type != ValueKind.Set ? (null, collection.Select(query))

@@ -110,7 +110,8 @@ internal static class SortedSetRangeCommands
             ? Edit(call, CollectionEdit.Remove(ValueKind.SortedSet, query))
             : FailRange(by, call[2], call[3]);
 
-    // The options may set the kind of range and the direction only if the name of the command does not imply them.
+    // The options BYSCORE, BYLEX and REV are allowed only if the command name does not already imply the range type and
+    // direction.
     private static ResponseWriter Range(CommandCall call, By? by, bool? isReversed, bool stores = false)
     {
         var (start, withScores, offset, count) = (stores ? 3 : 2, false, 0L, -1L);
@@ -191,8 +192,8 @@ internal static class SortedSetRangeCommands
         return true;
     }
 
-    // Converts a bound to the lowest name that follows it, which is null if there is none. The successor of a name is that name
-    // with a zero byte appended.
+    // Converts a lexicographic bound to an inclusive minimum or an exclusive maximum, or to null for "+". Appending a zero byte
+    // to a name gives the next possible name.
     private static bool TryParseName(byte[] bound, bool isMax, out byte[]? name)
     {
         name = bound switch

@@ -1,4 +1,4 @@
-// The commands between MULTI and EXEC are queued in the session. EXEC plans them and runs them as an ExecCommand.
+// The commands between MULTI and EXEC are queued in the session. EXEC runs them together as an ExecCommand.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Execution;
@@ -76,7 +76,9 @@ internal static class TransactionCommands
         return Unwatch(call.Session);
     }
 
-    /// <summary>Returns the response to a rejected command, and aborts the transaction that depends on it, if any.</summary>
+    /// <summary>
+    /// Returns the error response for a rejected command, and aborts any transaction that depends on the command.
+    /// </summary>
     public static ResponseWriter Reject(CommandCall call, string error)
     {
         var session = call.Session;

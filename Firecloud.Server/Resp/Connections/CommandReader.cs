@@ -48,7 +48,7 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         }
         catch (OperationCanceledException) when (account.IsEvicted)
         {
-            // The next read returns immediately, and the client then receives the eviction error.
+            // Ignore the cancellation. The next read returns immediately, and the client then receives the eviction error.
         }
     }
 

@@ -250,9 +250,10 @@ internal sealed class RespConnection : IClientContext
             }
             catch (OperationCanceledException e) when (Account.IsEvicted && e is not ConnectionAbortedException)
             {
-                // The client still receives the eviction error, from this iteration or the next.
+                // Ignore the cancellation. This loop iteration or the next one sends the eviction error to the client.
             }
-            // Give up the thread after a full pipeline, and do not use the work queue's thread for network I/O.
+            // Yield after a maximum-size batch so that other clients can run. Also leave the work queue's thread before network
+            // I/O.
             if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
                 await Task.Yield();
             if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
@@ -339,7 +340,7 @@ internal sealed class RespConnection : IClientContext
     private async Task RunAloneAsync(CommandCall call, StepCost cost)
     {
         await CompleteBatchAsync();
-        await LeaveEventLoop(cost); // A small batch completes on the socket event loop.
+        await LeaveEventLoop(cost); // After a small batch, this code may be running on the socket event loop.
         _responses.Add(call);
         if (call.Spec.AccessesKeys && await Batch.FenceAsync() is { } refusal)
         {

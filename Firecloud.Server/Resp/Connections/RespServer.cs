@@ -66,7 +66,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             );
         }
         (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
-        // Cap the pool at 16 MiB. More large commands would only queue in the gateway and lengthen garbage collections.
+        // Cap the pool at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
         InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;
@@ -168,7 +168,9 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     public override CommandSpec? FindCommand(ReadOnlySpan<byte> name) => CommandTable.Find(name);
 
-    /// <summary>Gives a client slot to a connection, and closes a connection of another user if that is necessary.</summary>
+    /// <summary>
+    /// Counts a connection as authenticated. At the client limit, closes another user's connection to free a slot.
+    /// </summary>
     /// <returns>False if all slots are in use and no other user holds more of them.</returns>
     public bool TryLogIn(ConnectionSlot slot, Principal user)
     {

@@ -4,7 +4,9 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Connections;
 
-/// <summary>The commands of a connection that have no response yet. The queue writes and audits them in order.</summary>
+/// <summary>
+/// Queues a connection's commands until their responses are written. Responses and audit entries are written in command order.
+/// </summary>
 /// <param name="connection">The connection.</param>
 /// <param name="writer">The writer for the connection.</param>
 /// <param name="output">The output to which the writer is flushed.</param>
@@ -70,7 +72,9 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         await output.FlushIfFullAsync();
     }
 
-    /// <summary>Audits the commands of a connection that has closed. They may have been applied.</summary>
+    /// <summary>
+    /// Audits the pending commands of a closed connection with an unknown outcome, because they may have been applied.
+    /// </summary>
     public void AuditAsUnknown()
     {
         foreach (var call in _elements.Concat(_calls))

@@ -6,8 +6,8 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Runs a blocking command as a loop around its plan, which pops without blocking. The timeout never interrupts a pop, so a null
-/// response means that nothing was removed.
+/// Runs a blocking command such as BLPOP by repeating a non-blocking pop. The timeout never interrupts a pop, so a null response
+/// means that nothing was removed.
 /// </summary>
 /// <param name="call">The command.</param>
 internal sealed class BlockingPop(CommandCall call)

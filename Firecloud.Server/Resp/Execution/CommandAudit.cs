@@ -61,7 +61,7 @@ internal static class CommandAudit
             || (call.Server.Audit.Kind == AuditKind.Writes && call.ChangedKeys is not null)
         );
 
-    // These commands are not audited themselves, but a login and the writes of a transaction or a script are.
+    // Returns true for commands that are not audited themselves but can cause audit entries: logins, transactions and scripts.
     private static bool CausesOtherEntries(CommandCall call) =>
         call.Spec.Name is "AUTH" or "HELLO" or "EXEC" || call.Spec.RunsScript;
 

@@ -33,7 +33,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
     public RespRequest? FirstRequest { get; private set; }
 
-    /// <summary>Gets or sets the action that drops the elements that an edit has captured for the response.</summary>
+    /// <summary>Gets or sets the action that frees the popped elements that are kept for the response.</summary>
     public Action? ReleaseElements { get; set; }
 
     /// <summary>Gets or sets the message that the command publishes, or null.</summary>
@@ -48,16 +48,16 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>True if CLIENT TRACKING applies to the keys that the command reads.</summary>
     public bool TracksReads { get; set; }
 
-    /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
+    /// <summary>True if a script has called the command. The script's limits then apply to the response size.</summary>
     public bool IsInScript { get; init; }
 
-    /// <summary>True if the command has been found to use so many elements that its steps take milliseconds.</summary>
+    /// <summary>True if the command processes so many elements that it is expected to take milliseconds.</summary>
     public bool IsLong { get; set; }
 
-    /// <summary>The error with which the command was rejected before it was planned, or null.</summary>
+    /// <summary>The error with which the command was rejected before its handler ran, or null.</summary>
     public string? Rejection { get; set; }
 
-    /// <summary>Gets the reason if <see cref="Fail"/> has reported that the command was certainly not applied.</summary>
+    /// <summary>Gets the refusal code that <see cref="Fail"/> recorded if the command was definitely not applied.</summary>
     public RefusalCode Refusal { get; private set; }
 
     /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
@@ -110,7 +110,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
     public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
 
-    /// <summary>Returns the memory of the arguments, in bytes.</summary>
+    /// <summary>Returns the memory size of the arguments, in bytes.</summary>
     public long GetSize() => Arguments.Sum(static argument => (long)argument.Length + RespParser.ArgumentOverheadBytes);
 
     /// <summary>Classifies the processor time needed to plan, evaluate or respond to the command.</summary>
@@ -122,7 +122,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         : StepCost.Negligible;
 
     /// <summary>Runs an action for each item and charges its time to the client. Other clients can run between items.</summary>
-    /// <exception cref="TimeoutException">The wait for processor time was abandoned, which canRefuse allows.</exception>
+    /// <exception cref="TimeoutException">
+    /// canRefuse is true, and the wait for processor time timed out or was stopped.
+    /// </exception>
     public async Task RunStepsAsync<T>(IEnumerable<T> items, bool canRefuse, Action<T> step)
     {
         foreach (var item in items)
@@ -133,7 +135,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         }
     }
 
-    /// <summary>Returns the range operations of the client's user.</summary>
+    /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
     public UserRanges CreateRanges(CancellationToken stop) => new(Server.Node, Session.User!, stop, Account.Flow);
 
     /// <summary>
@@ -189,7 +191,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <param name="operation">The operation to perform on the key.</param>
     public RespRequest Submit(byte[] key, Operation operation)
     {
-        // In a collection, the limit applies to each element.
+        // Skip the value size check for a collection edit, because the limit applies to each element instead.
         var valueBytes = CollectionEdit.GetEditedType(operation) is null ? operation.Value?.Length ?? 0 : 0;
         return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, valueBytes));
     }
