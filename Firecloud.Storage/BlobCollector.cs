@@ -20,7 +20,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db, TimeSp
     // Less garbage than this is never worth a compaction.
     private const long MinGarbageBytes = 16 << 20;
 
-    // BottommostLevelCompaction::kForceOptimized. The rows that a snapshot has kept may already be in the last level.
+    // BottommostLevelCompaction::kForceOptimized. The last level is compacted too, because obsolete rows may have reached it
+    // while a snapshot kept them alive.
     private const byte IncludeLastLevel = 3;
 
     private double _ageCutoff;
@@ -92,7 +93,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db, TimeSp
         _compaction.Wait();
     }
 
-    // The compaction rewrites the table files, so it must reclaim more than their size, and their copies must fit on the disk.
+    // A compaction rewrites all table files, so start one only if it reclaims more than their size and the new files fit on disk.
     private void CompactIfMuchWasReplaced()
     {
         var replacedBytes = Interlocked.Read(ref _replacedBytes);
@@ -100,7 +101,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db, TimeSp
             return;
         if (directory.GetNumericProperty("rocksdb.live-sst-files-size") > Math.Min(replacedBytes, directory.Space.FreeBytes / 4))
             return;
-        // A snapshot keeps replaced values alive, so they need another compaction after its release.
+        // Do not reset the counter while a snapshot keeps the replaced values alive, because they will need another compaction.
         if (!directory.Keys.HasSnapshots)
             OnReplaced(-replacedBytes);
         _sinceCompaction = Stopwatch.StartNew();

@@ -5,9 +5,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Storage;
 
-/// <summary>Remembers a few intervals that contain no record but were slow to read, so that later reads can skip them.</summary>
+/// <summary>Caches a few key intervals that contain no record but were slow to read, so that later reads can skip them.</summary>
 /// <param name="slowSeek">
-/// The minimum time that a seek must take for the empty interval before its result to be remembered.
+/// The threshold for a slow seek. If a seek takes at least this long, the empty interval that it skipped is cached.
 /// </param>
 internal sealed class EmptyIntervals(TimeSpan slowSeek)
 {
@@ -15,7 +15,9 @@ internal sealed class EmptyIntervals(TimeSpan slowSeek)
 
     private readonly List<KeyInterval> _intervals = []; // The least recently used interval is first.
 
-    /// <summary>Shortens the intervals that contain a key. The store must call this method for each record it creates.</summary>
+    /// <summary>
+    /// Truncates any cached empty interval that contains a new key. The store must call this method for each record it creates.
+    /// </summary>
     public void OnCreated(Key key)
     {
         for (var i = 0; i < _intervals.Count; i++)

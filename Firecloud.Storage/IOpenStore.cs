@@ -25,7 +25,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// <summary>Sets the table in which the store records the sizes of the large values that it writes or reads.</summary>
     LargeValueSizes LargeValues { set; }
 
-    /// <summary>Gets the numbers of stored and unreferenced pages of large collections.</summary>
+    /// <summary>Gets the number of stored B-tree pages of large collections, and how many of them are unreferenced.</summary>
     PageTotals Pages { get; }
 
     /// <summary>

@@ -10,7 +10,7 @@ namespace Firecloud.Storage;
 /// </summary>
 internal sealed class MemoryRecordStore : IOpenStore
 {
-    // The approximate sizes of a key's entries in the packed indexes, and in the set of tombstones or expiring keys.
+    // The approximate memory per key in the record indexes and, for the next constant, in a set of tombstones or expiring keys.
     private const int IndexEntryBytes = 32;
     private const int SetEntryBytes = 96;
 
@@ -315,7 +315,7 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     private ref LeafIndex? At(int shard, int leaf) => ref _records[shard * MerkleTree.LeafCount + leaf];
 
-    // Keeps the previous record of each key that has changed, and reads the other keys from the store.
+    // A copy-on-write snapshot. It keeps the previous record of each changed key, and reads all other keys from the live store.
     private sealed class Snapshot(MemoryRecordStore store) : IStoreSnapshot
     {
         private readonly Dictionary<Key, StoredRecord> _previous = [];

@@ -27,11 +27,11 @@ internal sealed class RecordCache(int bytes)
     // Entries are padded to a multiple of this size, so that a record that grows slightly can be updated in place.
     private const int UnitBytes = 32;
 
-    // Only the metadata of a record is cached if the record is larger than 1/2048 of the cache and than 1 KiB. A large record
-    // then cannot evict many others, and a write can still replace it without reading it from disk.
+    // If a record exceeds both 1 KiB and the cache size divided by this number, only its metadata is cached. A large record then
+    // cannot evict many others, and a write can still replace it without reading it from disk.
     private const int MinRecordsInLog = 2048;
 
-    // The first byte after the key of an entry that holds only metadata. An encoded record starts with RecordCodec.ExistsFlag.
+    // Follows the key in a metadata-only entry. A full record never starts with 0, because it has RecordCodec.ExistsFlag set.
     private const byte MetadataMarker = 0;
 
     private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
@@ -72,8 +72,8 @@ internal sealed class RecordCache(int bytes)
         _writer.Reset();
         _writer.WriteKey(key);
         var maxBytes = Math.Max(1024, _log.Length / MinRecordsInLog);
-        // For a page of a collection, cache only the metadata. Readers have their own page cache, and deleting a page needs only
-        // the metadata.
+        // Cache only the metadata of large records and of B-tree pages. Readers have their own page cache, and deleting a page
+        // needs only the metadata.
         if (stored.Record.Exists && (Batching.SizeOf(key, stored.Record) > maxBytes || PageKeys.Contains(key.Span)))
             WriteMetadata(metadata ?? RecordMetadata.From(key, stored));
         else if (stored.Record.Exists)

@@ -80,7 +80,7 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
 
     public void Dispose() => Batch.Dispose();
 
-    // Resets the value and returns the buffer for the key.
+    // Clears the value buffer for a new entry, and returns the buffer into which the caller writes the key.
     private Span<byte> BeginEntry(int keyLength)
     {
         _keyLength = keyLength;

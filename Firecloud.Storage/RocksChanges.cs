@@ -12,8 +12,8 @@ internal sealed class RocksChanges
     /// <summary>An empty change set, which must not be modified.</summary>
     public static readonly RocksChanges None = new();
 
-    // A dictionary with capacity for more records than this is discarded instead of reused. The limit covers the
-    // batches of a stream.
+    // A dictionary with capacity for more records than this is discarded instead of reused. The limit is high enough for the
+    // large batches that occur when records are streamed in bulk.
     private const int MaxReusedCapacity = 10_000;
 
     /// <summary>A pending change to the record of a key.</summary>
@@ -43,13 +43,15 @@ internal sealed class RocksChanges
 
     public Dictionary<int, RecordVersion> PurgeWatermarks { get; } = [];
 
-    /// <summary>Gets or sets the totals after these changes, or null if no record has changed.</summary>
+    /// <summary>Gets or sets the store's key totals after these changes, or null if no record has changed.</summary>
     public KeyTotals? Totals { get; set; }
 
-    /// <summary>Gets or sets the totals after these changes, or null if no page or page balance has changed.</summary>
+    /// <summary>
+    /// Gets or sets the store's B-tree page counts after these changes, or null if the changes affect no page count.
+    /// </summary>
     public PageTotals? Pages { get; set; }
 
-    /// <summary>Gets each key's number of stored pages minus its referenced pages, before and after these changes.</summary>
+    /// <summary>Gets each collection's number of stored minus referenced B-tree pages, before and after these changes.</summary>
     public Dictionary<Key, (long Before, long After)> PageBalances { get; private init; } = [];
 
     public CrashVector? CrashVector { get; set; }

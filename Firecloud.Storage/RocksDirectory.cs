@@ -23,7 +23,7 @@ internal sealed class RocksDirectory : IDisposable
     private readonly long _writeBufferBytes;
     private readonly TimeSpan _idleFlushDelay;
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
-    private readonly Lock _writeGate = new(); // Keeps the tracked keys consistent with the database.
+    private readonly Lock _writeGate = new(); // Makes a database write and its update of _trackedKeys atomic.
     private List<Key>? _trackedKeys;
     private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _lastSyncedBatch;
@@ -54,7 +54,8 @@ internal sealed class RocksDirectory : IDisposable
                 return;
             Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes);
             if (_syncMarker.Number < LastSyncedBatch)
-                // Advance the marker, because opening the database has made all batches replayed from the log durable.
+                // Update the last synced batch in the marker file, because opening the database has made all batches replayed
+                // from the write-ahead log durable.
                 _syncMarker.Write(LastSyncedBatch);
         }
         catch (Exception e)
@@ -245,8 +246,8 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens an iterator over all rows that does not fill the block cache, and reports each creation and removal of a record
-    /// between the previous such iterator and this one. The method waits for a write in progress.
+    /// Opens an iterator over all rows without filling the block cache, and invokes the callback for each key that was created or
+    /// removed since the previous call. The method waits for any write in progress.
     /// </summary>
     public Iterator OpenTrackedIterator(Action<Key> onCreatedOrRemoved)
     {
@@ -258,7 +259,7 @@ internal sealed class RocksDirectory : IDisposable
         }
     }
 
-    /// <summary>Stops collecting keys until the next call of <see cref="OpenTrackedIterator"/>.</summary>
+    /// <summary>Stops recording created and removed keys until the next call of <see cref="OpenTrackedIterator"/>.</summary>
     public void StopTracking()
     {
         lock (_writeGate)

@@ -17,15 +17,17 @@ internal static class HealthEndpoints
     public const string LivenessPath = "/livez";
 
     /// <summary>
-    /// The path of the readiness probe, which succeeds if the node serves and votes. A node without a quorum is live but not
-    /// ready, because a restart would not restore the quorum.
+    /// The path of the readiness probe, which succeeds if the node serves requests and votes in quorums. A node without a quorum
+    /// is live but not ready, because a restart would not restore the quorum.
     /// </summary>
     public const string ReadinessPath = "/readyz";
 
     private const int CacheDurationMs = 500;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>Returns true for a health probe, which needs no user and never waits for the capacity that users share.</summary>
+    /// <summary>
+    /// Returns true if the request is a health probe. Probes bypass authentication and per-user resource limits.
+    /// </summary>
     public static bool IsProbe(HttpRequest request) => request.Path == LivenessPath || request.Path == ReadinessPath;
 
     public static void Map(WebApplication app, FirecloudNode node, TimeProvider time)
@@ -46,7 +48,8 @@ internal static class HealthEndpoints
         app.MapGet(ReadinessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness)));
     }
 
-    // The node remains ready while another cell is down. Otherwise, a load balancer would also cut off all healthy cells.
+    // The node remains ready while another cell (replica group) is down. Otherwise, one failed cell would make a load balancer
+    // remove the nodes of all healthy cells too.
     private static string DescribeServing(NodeStatus status) =>
         status.ScaleOut?.Cells.Where(cell => cell is { QuorumReachable: false, Shards: > 0 }).ToArray() is { Length: > 0 } cells
             ? $"serving, but without a reachable quorum in {string.Join(", ", cells.Select(cell => $"cell {cell.Id}"))}"

@@ -11,7 +11,7 @@ using Microsoft.AspNetCore.Connections.Features;
 
 namespace Firecloud.Server.Web;
 
-/// <summary>The state of one HTTP connection, which its requests obtain as a feature.</summary>
+/// <summary>The state of one HTTP connection, which is available to requests through HttpContext.Features.</summary>
 /// <param name="context">The connection.</param>
 internal sealed class HttpConnection(ConnectionContext context)
 {
@@ -28,7 +28,10 @@ internal sealed class HttpConnection(ConnectionContext context)
     /// <summary>Gets or sets a value indicating whether the current request may have submitted a write.</summary>
     public bool IsWriting { get; set; }
 
-    /// <summary>Gets or sets the logical time of the accept, or of the start or end of the latest authorized request.</summary>
+    /// <summary>
+    /// Gets or sets the logical time of the last activity, which is when the connection was accepted or an authorized request
+    /// started or ended.
+    /// </summary>
     public long LastUsed { get; set; }
 
     /// <summary>Gets or sets the credentials and the user of the latest login, or null if that login failed.</summary>
@@ -40,10 +43,10 @@ internal sealed class HttpConnection(ConnectionContext context)
 /// <param name="peerTimeoutMs">The time after which an unresponsive client is disconnected, in milliseconds.</param>
 internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
 {
-    // A user may have this many writes in progress for each write slot that remains free.
+    // A write is refused if its user's in-flight writes exceed this multiple of the connections still available for writes.
     private const int WritesPerFreeSlot = 8;
 
-    // The connections that are kept for clients that have not sent a request yet, such as health probes.
+    // The number of connection slots reserved for clients that have not sent a request yet, such as health probes.
     private readonly int _newcomerSlots = capacity / 8;
     private readonly Lock _lock = new();
     private readonly List<HttpConnection> _connections = [];

@@ -123,7 +123,8 @@ internal sealed class KeyEndpoints
             return true;
         });
 
-        // The limit allows for the page of one element and both neighboring pages. Only hash collisions can require more.
+        // Reserves memory for the B-tree pages read. The limit fits the page that holds an element plus both neighboring pages,
+        // so only hash collisions can exceed it.
         void Charge(long bytes)
         {
             if (bytes > 4L * maxBytes)

@@ -300,7 +300,7 @@ internal sealed class NodeMetrics : IDisposable
             (_status, _statusTimeMs) = (status, _time.MonotonicMs());
     }
 
-    // These metrics have no series until the cluster has a spare or a second cell.
+    // These metrics report no values until the cluster has a spare node or a second cell (replica group).
     private void AddScaleOutMetrics()
     {
         AddCellGauge("firecloud.cell.local", "{cell}", "1 if this node is a member of the cell, otherwise 0.", (s, c) =>
@@ -386,7 +386,7 @@ internal sealed class NodeMetrics : IDisposable
         }
     }
 
-    // A failed read keeps the previous time, so that an outage neither raises nor clears the alert.
+    // If the read fails, keep the last known backup time, so that an outage neither raises nor clears the backup alert.
     private async Task ReadLastBackupAsync()
     {
         var read = new PendingCall(LastBackup.Key, Operation.Get, BackupReadTimeoutMs) { IsInternal = true };

@@ -46,7 +46,7 @@ internal sealed class Preconditions
     /// <summary>Gets a value indicating whether the only precondition is <c>If-Match: *</c>.</summary>
     public bool RequiresOnlyExistence => _ifNoneMatch is null && _ifMatch is [var tag] && IsAny(tag);
 
-    /// <summary>Gets the version that the only precondition requires, or null if the preconditions have another form.</summary>
+    /// <summary>Gets the required version if the request has a single precondition that names one, and null otherwise.</summary>
     public EntryVersion? RequiredVersion =>
         _ifNoneMatch is null
         && _ifMatch is [{ IsWeak: false, Tag: var tag }]

@@ -18,7 +18,7 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     private const int DefaultKeysPerPage = 100;
     private const int MaxKeysPerPage = 1000;
 
-    // A page ends early when its values reach this size.
+    // A page of a key listing ends early when its values reach this total size.
     private const int MaxPageBytes = 256 << 10;
 
     // The size of the keys and values for which a listing reserves memory before it has read them.

@@ -12,7 +12,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     /// <summary>The worst-case response memory per stored byte: 1 raw, 6 as escaped JSON and 4/3 as Base64, rounded up.</summary>
     public const int ResponseBytesPerStoredByte = 9;
 
-    // A body is held in the receive buffer, as the value, and as the node's copy of the value.
+    // The number of in-memory copies of a request body: the receive buffer, the parsed value, and the node's copy of the value.
     private const int BodyCopies = 3;
 
     // The approximate cost of converting a hash, set or sorted set of small elements to JSON, in 100 ns ticks per byte.
@@ -65,7 +65,9 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     /// <exception cref="FirecloudRefusedException">The change must not be submitted.</exception>
     public void BeginWrite() => connections.BeginWrite(connection);
 
-    /// <summary>Returns the approximate processor time for encoding hashes, sets and sorted sets of a size in bytes.</summary>
+    /// <summary>
+    /// Estimates the processor time to encode the given number of bytes of hashes, sets or sorted sets as JSON.
+    /// </summary>
     public static TimeSpan GetEncodingCost(long structuredBytes) => TimeSpan.FromTicks(structuredBytes * TicksPerStructuredByte);
 
     /// <inheritdoc cref="ClientAccount.RunStepAsync"/>
@@ -98,7 +100,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     public bool TryCoverResponse(long storedBytes) =>
         account.Reservation.TryGrowTo(storedBytes * ResponseBytesPerStoredByte) || _hasReservedMaximum;
 
-    /// <summary>Waits for the memory that a response needs for stored keys and values of the given size, in bytes.</summary>
+    /// <summary>Waits until response memory is reserved for keys and values with the given stored size, in bytes.</summary>
     /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
     public Task ReserveResponseAsync(long storedBytes) => ReserveAsync(storedBytes * ResponseBytesPerStoredByte);
 
@@ -110,7 +112,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
             throw CreateRefusal(bytes);
     }
 
-    /// <summary>Extends the reservation of a request that still needs its body to a total number of bytes.</summary>
+    /// <summary>Grows the memory reservation to the given total while the request body is still in use.</summary>
     /// <remarks>
     /// A waiting request must not hold a reservation, because such requests could block each other. Only a request whose body is
     /// small enough to remain uncharged therefore waits.

@@ -7,8 +7,8 @@ using Microsoft.AspNetCore.Http;
 namespace Firecloud.Server.Web;
 
 /// <summary>
-/// The HTTP server of a waiting spare. The liveness probe succeeds, so that an orchestrator does not restart the spare. All other
-/// requests, including the readiness probe, receive the status 503.
+/// The HTTP server of a spare node that is waiting to become a member. The liveness probe succeeds, so that an orchestrator does
+/// not restart the node. All other requests, including the readiness probe, receive the status 503.
 /// </summary>
 internal sealed class SpareProbeServer : IAsyncDisposable
 {

@@ -9,8 +9,8 @@ internal static class StatusChanges
     private const string Restarted = "The node restarted.";
 
     /// <summary>
-    /// Returns the events between two observations of a node. The uptime gives the time of a restart. Other changes are omitted
-    /// if the observations are too far apart to tell when they happened.
+    /// Returns the events between two observations of a node. The time of a restart is derived from the uptime. Other changes are
+    /// omitted if the observations are too far apart to tell when they happened.
     /// </summary>
     public static IEnumerable<ClusterEvent> GetEvents(
         string node,

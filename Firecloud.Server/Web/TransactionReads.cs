@@ -14,7 +14,10 @@ internal sealed class TransactionReads(Func<long, bool> tryCharge)
     /// <summary>True if a value was discarded, so that the result of the transaction must not be used.</summary>
     public bool HasLostValue { get; private set; }
 
-    /// <summary>Counts a value that has been read, or replaces it with an empty one. This method is thread-safe.</summary>
+    /// <summary>
+    /// Adds a read value to the total size, and replaces the value with an empty one once memory has run out. This method is
+    /// thread-safe.
+    /// </summary>
     public OperationResult OnRead(Key key, OperationResult result)
     {
         lock (_sizes)

@@ -25,7 +25,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
 {
     public const string Path = "/api/v1/txn";
 
-    // A value is held in the body, in the operation, in the commit, and in the node's copies of the commit and of the write.
+    // The number of in-memory copies of a written value: in the request body, the operation and the commit, plus the node's own
+    // copies of the commit and the write.
     private const int BodyCopies = 6;
 
     // The approximate memory for the objects and the result of one condition or operation.
@@ -78,7 +79,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
                 Audit();
         }
 
-        // The audit entry is written before the response, whose transfer the client can delay.
+        // Writes the audit entry before the response is sent, so that a slow client cannot delay the entry.
         async Task<TxnResult> ExecuteAsync(TxnSize size)
         {
             try
@@ -131,7 +132,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         return (txn, error, body.Length);
     }
 
-    // Checks both branches, because a denial that depended on the conditions would come after the keys have been locked.
+    // Authorizes both the success and the failure branch up front, because the branch is chosen only after the keys are locked.
     private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite)
     {
         var (user, required) = (WebAccess.GetUser(context), mayWrite ? AccessLevel.Write : AccessLevel.Read);
@@ -165,8 +166,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         return expected with { ReadBytes = expected.ReadBytes + keys.Count * LargeValueSizes.MinBytes };
     }
 
-    // The transaction keeps only the values that its reservation covers. If they outgrow it, the transaction is aborted and runs
-    // once more with the largest reservation. It never commits without the memory for its response.
+    // If the values that the transaction reads exceed its memory reservation, it is aborted and retried once with the maximum
+    // reservation. It therefore never commits without enough memory for its response.
     private async Task<TxnResult> RunAsync(HttpContext context, Txn txn, long bodyBytes, TxnSize reserved)
     {
         var (account, limits) = (RequestAccount.Of(context), node.Settings.Limits);

@@ -16,7 +16,7 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
     public long MemoryBytes => ReadBytes + ReturnedBytes * RequestAccount.ResponseBytesPerStoredByte;
 
     /// <summary>Returns the size of the large values that a transaction is expected to read. The size is only a hint.</summary>
-    /// <remarks>The branch is not known yet, so the smaller response is assumed.</remarks>
+    /// <remarks>The conditions have not been evaluated yet, so the branch with the smaller response is assumed.</remarks>
     public static TxnSize Estimate(Txn txn, IEnumerable<Key> distinctKeys, LargeValueSizes sizes)
     {
         return new(
@@ -24,7 +24,7 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
             txn.Conditions.Count == 0 ? SumGets(true) : Math.Min(SumGets(true), SumGets(false))
         );
 
-        // A get that follows a write does not return the stored value.
+        // Count only the gets before the first write to each key, because later gets return the new value, not the stored one.
         long SumGets(bool succeeded) =>
             txn.GetBranch(succeeded)
                 .GroupBy(step => step.Key)
@@ -34,7 +34,9 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
     /// <summary>Returns the limit of <see cref="ReadBytes"/>.</summary>
     public static long GetReadLimit(SizeLimits limits) => ReadLimitFactor * GetReturnedLimit(limits);
 
-    /// <summary>Returns the entries that the response contains in full.</summary>
+    /// <summary>
+    /// Returns the entries read by the transaction's gets, which are those whose values appear in the response.
+    /// </summary>
     public static IEnumerable<Entry> GetReturned(Txn txn, TxnResult result) =>
         result.Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet).OfType<Entry>();
 

@@ -30,7 +30,7 @@ internal sealed class WatchEndpoint
     // Shorter than the 3 s between the progress reports of an idle watch, so that each report triggers a keep-alive.
     private const int KeepAliveMs = 2000;
 
-    // A slow client makes its watch hold this many values until they have been sent.
+    // The number of values to read at a time. It is small, because the values stay in memory until a slow client receives them.
     private const int ReadBatchSize = 4;
 
     private readonly StoreOperations _store;

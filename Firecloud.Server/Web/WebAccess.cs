@@ -204,8 +204,9 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             && TryDecodeCredentials(credentials, out var name, out var password)
         )
         {
-            // A connection stays logged in while its address is throttled. Any other credentials end that login, so that a client
-            // that shares the connection through a proxy cannot test guesses against it.
+            // Reuse the connection's last login if the credentials match, even while logins from its address are throttled. A
+            // mismatch clears that login, so that a client sharing the connection through a proxy cannot guess the password
+            // without being throttled.
             var connection = context.Features.GetRequiredFeature<HttpConnection>();
             if (
                 connection.Login is { User.Credential: { IsRevoked: false } credential } previous

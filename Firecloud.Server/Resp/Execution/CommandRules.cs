@@ -11,16 +11,18 @@ namespace Firecloud.Server.Resp.Execution;
 /// </summary>
 internal static class CommandRules
 {
-    /// <summary>The maximum length of an argument of a command that has no keys and carries no values, in bytes.</summary>
+    /// <summary>The maximum argument length, in bytes, for commands that take only options and no keys or values.</summary>
     public const int MaxOptionBytes = RespParser.MaxLineLength;
 
     /// <summary>
-    /// The maximum number of arguments of a command, including its name. It bounds the time that a single step can take. An
-    /// inline command is too short to exceed it.
+    /// The maximum number of arguments in a command, including its name. The limit bounds how long one command can occupy a
+    /// thread without yielding. An inline command is too short to exceed it.
     /// </summary>
     public const int MaxArguments = 32 * 1024;
 
-    /// <summary>Returns the error for a command whose announced sizes exceed a limit, or null.</summary>
+    /// <summary>
+    /// Returns an error if the argument count or length in a RESP header exceeds its limit, and null otherwise.
+    /// </summary>
     public static string? ValidateSize(CommandSpec? spec, long count, long bytes)
     {
         var subject = spec?.Name ?? "An unknown command";
@@ -90,7 +92,7 @@ internal static class CommandRules
             && spec.Name != "FIRECLOUD.UNWATCH"
         );
 
-    // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
+    // True for the commands to which MaxOptionBytes applies. Handlers decode, copy and compare options, so long ones are costly.
     private static bool HasOnlyOptions(CommandSpec spec) =>
         spec.Keys.IsEmpty
         && spec.Name is not ("PING" or "ECHO")

@@ -27,7 +27,7 @@ internal enum CommandFlags
     /// <summary>The cost of the command does not grow with the size of the store.</summary>
     Fast = 16,
 
-    /// <summary>The command may wait for an element.</summary>
+    /// <summary>The command may block until a collection has an element to pop.</summary>
     Blocking = 32,
 }
 
@@ -50,8 +50,8 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     public static KeyPositions Pairs => new(1, -1, 2);
 
     /// <summary>
-    /// Gets the position of an argument that holds the number of further keys, which follow it. The value is 0 if the command has
-    /// no such argument. An invalid number counts as no keys, so the handler must reject it.
+    /// Gets the position of the numkeys argument, which specifies how many keys follow it, or 0 if the command has none. An
+    /// invalid numkeys value is treated as zero keys here, so the command's handler must reject it.
     /// </summary>
     public int CountAt { get; init; }
 
@@ -157,14 +157,14 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public IReadOnlyList<string> AdminSubcommands { get; init; } = [];
 
     /// <summary>
-    /// True if the command is audited with all its arguments at every level that audits admin commands, although it needs no
-    /// admin permission. The arguments must not contain values.
+    /// True if the command is audited like an admin command, with all its arguments, although it needs no admin permission. The
+    /// arguments must not contain stored values.
     /// </summary>
     public bool IsAlwaysAudited { get; init; }
 
     /// <summary>
-    /// True if writing a single response or creating a dependent write can take milliseconds, so that it always waits for a turn
-    /// in the work queue. Other commands wait only after their connection has been measured to be expensive.
+    /// True if the command can take milliseconds to encode its response or to compute a write from the values that it has read.
+    /// Such a command always runs on the fair work queue. Other commands do so only if their connection uses much processor time.
     /// </summary>
     public bool IsExpensive { get; init; }
 
@@ -174,8 +174,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public bool IgnoresValues { get; init; }
 
     /// <summary>
-    /// True if the command reads or compares versions. Uncommitted values in a transaction have no version, so the command runs
-    /// alone, and its operations are sent directly to the owners.
+    /// True if the command reads or compares key versions. Uncommitted values have no version, so the command never joins a
+    /// transaction, and its operations are sent directly to the shard owners.
     /// </summary>
     public bool UsesVersions { get; init; }
 
@@ -185,7 +185,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// <summary>True if the command itself reads or writes keys.</summary>
     public bool AccessesKeys => (Flags & (CommandFlags.ReadOnly | CommandFlags.Write)) != 0;
 
-    /// <summary>True if the command only reads and is not fast, so that it may be stopped with an error at any time.</summary>
+    /// <summary>True if the command is read-only and lacks the Fast flag. Such a command may be aborted at any time.</summary>
     public bool IsSlowRead => (Flags & (CommandFlags.ReadOnly | CommandFlags.Fast)) == CommandFlags.ReadOnly;
 
     /// <summary>
@@ -195,8 +195,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public Func<CommandCall, ResponseWriter>? Plan { get; init; }
 
     /// <summary>
-    /// The handler of a pipelined command whose planning takes several steps. It sets either the response of the call or its
-    /// <see cref="CommandCall.Command"/>.
+    /// The asynchronous variant of Plan, for a pipelined command that yields while it is being prepared. The handler sets either
+    /// the call's response or its <see cref="CommandCall.Command"/>.
     /// </summary>
     public Func<CommandCall, Task>? PlanInSteps { get; init; }
 
@@ -206,10 +206,10 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// </summary>
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 
-    /// <summary>Gets the condition under which <see cref="Run"/> applies although the command has a plan.</summary>
+    /// <summary>Gets the predicate that selects <see cref="Run"/> instead of Plan for a command that has both handlers.</summary>
     public Predicate<CommandCall>? RunsWhen { get; init; }
 
-    /// <summary>Returns the handler with which a node pipelines the command, or null if <see cref="Run"/> applies.</summary>
+    /// <summary>Returns the pipelined handler for a call, or null if the call must use <see cref="Run"/> instead.</summary>
     public Func<CommandCall, ResponseWriter>? GetPlan(CommandCall call) => RunsWhen?.Invoke(call) == true ? null : Plan;
 
     /// <summary>Returns true if the command accepts the given number of arguments.</summary>

@@ -42,7 +42,7 @@ internal sealed class ExecCommand : StoreCommand
     public override ResponseWriter Response =>
         writer =>
         {
-            Call.Queued = null; // Each element is audited when it is written.
+            Call.Queued = null; // From here on, each queued command is audited when its own response is written.
             writer.Array(_commands.Count);
             foreach (var command in _commands)
             {

@@ -9,8 +9,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Hosts the <see cref="CommandGroup"/> state machines of a node, which run every pipeline, EXEC, script and command with several
-/// keys. The class is thread-safe.
+/// Runs a node's <see cref="CommandGroup"/> state machines, each of which commits a set of Redis commands together. They execute
+/// pipelines, EXECs, scripts and multi-key commands. The class is thread-safe.
 /// </summary>
 /// <param name="server">The server whose node executes the operations.</param>
 internal sealed class GroupExecutor(ServerContext server)
@@ -33,10 +33,11 @@ internal sealed class GroupExecutor(ServerContext server)
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
     public long CreatePriority() => _context.CreatePriority(server.Time.UnixMs());
 
-    /// <summary>Runs a pipeline after the earlier ones of the same user that share a key with it.</summary>
+    /// <summary>Queues a pipeline to run after the same user's earlier pipelines that use any of its keys.</summary>
     public void Submit(RespPipeline pipeline)
     {
-        // A throttled connection waits outside the queue, where it delays no other connection and cannot time out.
+        // If the connection's previous transaction was throttled, wait for it to finish before joining the queue. Outside the
+        // queue, the pipeline delays no other connection and cannot time out.
         if (pipeline.Client.Account.ThrottledFinish is { IsCompleted: false } finish)
             _ = EnqueueAfterAsync(finish, pipeline);
         else
@@ -66,7 +67,9 @@ internal sealed class GroupExecutor(ServerContext server)
             _ = RunAsync(queue, group, user);
     }
 
-    /// <summary>Submits the requests of a phase before it returns, and completes when all of them have a result.</summary>
+    /// <summary>
+    /// Submits the store requests of a transaction phase synchronously, and returns a task that completes when all have a result.
+    /// </summary>
     public Task SendAsync(Phase phase, Flow flow)
     {
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -78,7 +81,8 @@ internal sealed class GroupExecutor(ServerContext server)
 
     private async Task RunAsync(GroupQueue queue, CommandGroup group, string user)
     {
-        // A connection's flow discards its requests on disconnect, so locks are released through a separate flow.
+        // Requests in a connection's fair-queuing flow are discarded on disconnect. Unlock requests must still be sent, so they
+        // use a separate flow.
         var sharedFlow = new Flow(user);
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
         try

@@ -3,15 +3,15 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Detects the collections that several connections of the node edit concurrently. The table is lossy and only a hint. The class
-/// is thread-safe.
+/// Detects collections that several connections to this node edit concurrently. Keys can collide in the fixed-size hash table, so
+/// the result is only a hint. The class is thread-safe.
 /// </summary>
 internal sealed class HotCollections
 {
     private const int SlotCount = 1 << 14;
 
-    // An edit that overlaps another raises the score of its key, and any other edit lowers it by 1. A chance overlap therefore
-    // does not make a key hot, and a key stays hot between two groups, when no edit is in flight.
+    // A key's contention score rises by this amount when an edit overlaps another, and falls by 1 for any other edit. A single
+    // overlap therefore does not make a key hot, and a hot key stays hot during a brief pause between transactions.
     private const int OverlapScore = 2;
     private const int MinHotScore = 6;
     private const int MaxScore = 64;
@@ -23,7 +23,7 @@ internal sealed class HotCollections
         key.GetHashCode() is var hash && _slots[hash & (SlotCount - 1)] is { Score: >= MinHotScore } slot && slot.Hash == hash;
 
     /// <summary>Records the start of an edit.</summary>
-    /// <returns>The argument for <see cref="EndEdit"/>, or null if another key occupies the slot.</returns>
+    /// <returns>The argument for <see cref="EndEdit"/>, or null if another key occupies this key's hash slot.</returns>
     public int? BeginEdit(Key key)
     {
         var hash = key.GetHashCode();

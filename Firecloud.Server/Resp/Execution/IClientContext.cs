@@ -3,7 +3,7 @@ using Firecloud.Server.Resp.Push;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>The client that has sent a command. The interface exposes no input or output.</summary>
+/// <summary>The view of a client connection that command handlers use. It gives no direct access to the socket.</summary>
 internal interface IClientContext : IPushClient
 {
     ServerContext Server { get; }
@@ -18,7 +18,10 @@ internal interface IClientContext : IPushClient
     /// <summary>True if the client has closed the connection or its sending side.</summary>
     bool HasInputEnded { get; }
 
-    /// <summary>Sends earlier responses, and then notifications until a condition holds or the input has ended.</summary>
+    /// <summary>
+    /// Flushes the pending responses, and then waits until a condition holds or the client closes its sending side. Push
+    /// notifications are still sent during the wait.
+    /// </summary>
     /// <param name="isReady">The condition, which is evaluated again after each <see cref="Wake"/>.</param>
     /// <exception cref="OperationCanceledException">The connection was terminated.</exception>
     Task BlockAsync(Func<bool> isReady);
@@ -48,6 +51,9 @@ internal interface IClientContext : IPushClient
     /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
     bool ChargeRetainedBytes(long bytes);
 
-    /// <summary>Queues an element of the current array response. Other clients can run between the elements.</summary>
+    /// <summary>
+    /// Queues a command's response as the next element of an array response, such as that of EXEC. The connection may yield to
+    /// other clients between elements.
+    /// </summary>
     void AddResponseElement(CommandCall element);
 }

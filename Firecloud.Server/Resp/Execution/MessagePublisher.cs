@@ -2,7 +2,7 @@ using Firecloud.Protocol.PubSub;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>A message of a PUBLISH command, with its result.</summary>
+/// <summary>A message that a PUBLISH command will send, together with its receiver count.</summary>
 /// <param name="client">The connection that has received the command.</param>
 /// <param name="message">The message.</param>
 internal sealed class PendingMessage(IClientContext client, ChannelMessage message)
@@ -15,10 +15,10 @@ internal sealed class PendingMessage(IClientContext client, ChannelMessage messa
     public int? Receivers { get; set; }
 }
 
-/// <summary>Sends the messages of a committed group to the subscribers at all nodes.</summary>
+/// <summary>Sends the messages that a committed transaction has published to the subscribers on all nodes.</summary>
 internal static class MessagePublisher
 {
-    // Messages are sent in parts of about this size, which bounds the time of one step and the memory of one reservation.
+    // Messages are sent in batches of about this size, which bounds the processing time and the memory reserved for each batch.
     private const int PartBytes = 128 * 1024;
 
     /// <summary>Sends the messages of one user in order, and sets their receiver counts.</summary>
@@ -43,7 +43,8 @@ internal static class MessagePublisher
         }
     }
 
-    // A connection that has ended does not wait, so that reconnecting does not increase the number of queued messages.
+    // Waits for memory to send messages. Returns false if the connection closes first, so that a client cannot pile up waiting
+    // messages by reconnecting.
     private static async Task<bool> TryReserveAsync(IClientContext client, long bytes)
     {
         try

@@ -14,14 +14,15 @@ internal sealed class PlannedCommand : StoreCommand
 {
     private const int MinCompactedBytes = 16 * 1024;
 
-    // Scales down the bytes charged for a paged collection, whose tree nodes are counted repeatedly but only searched.
+    // Divides the processed byte count of a B-tree collection when estimating processor time. The raw count overstates the work,
+    // because it includes each page repeatedly and in full, although the page is only searched.
     private const int TreeCostDivisor = 8;
 
     private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
 
     private readonly ResponseWriter _planned;
     private ResponseWriter _response;
-    private Operation? _interrupted; // The operation for which TryRun has last returned a phase.
+    private Operation? _interrupted; // The operation that TryRun has suspended and will resume in its next call.
 
     /// <param name="call">The command, which has been planned or rejected.</param>
     public PlannedCommand(CommandCall call)
@@ -34,7 +35,9 @@ internal sealed class PlannedCommand : StoreCommand
             Declare(call.GetUse(request), request.Operation.Value?.Length ?? 0);
     }
 
-    /// <summary>Gets a value indicating whether an error that Redis would not raise aborts the enclosing EXEC.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the command is part of an EXEC, which any Firecloud-specific error aborts.
+    /// </summary>
     public bool IsInExec { get; init; }
 
     /// <inheritdoc/>
@@ -57,14 +60,17 @@ internal sealed class PlannedCommand : StoreCommand
         }
     }
 
-    /// <summary>True if the command must run alone, so that no writer waits or holds a lock while it fetches its pages.</summary>
+    /// <summary>
+    /// True for a read-only command outside EXEC that processes many elements. It runs in a transaction of its own, so that no
+    /// writer waits or holds a lock while the command fetches B-tree pages.
+    /// </summary>
     public bool IsLongRead => Call.IsLong && !IsInExec && !Keys.Exists(use => use.MayWrite);
 
-    /// <summary>Evaluates one of the command's operations. The caller accounts for the time.</summary>
+    /// <summary>Evaluates one of the command's operations. The caller must charge the processor time to the client.</summary>
     /// <param name="request">The request, which receives the result.</param>
-    /// <param name="workspace">The group's copy of the keys.</param>
+    /// <param name="workspace">The transaction's local copy of the keys.</param>
     /// <param name="operation">The operation, or null if the command has skipped it.</param>
-    /// <returns>Null, or a phase that the caller must pass to <see cref="FetchAsync"/> before it repeats the call.</returns>
+    /// <returns>Null if the operation is done. Otherwise, pass the result to <see cref="FetchAsync"/> and call again.</returns>
     public Phase? TryRun(RespRequest request, Workspace workspace, out Operation? operation)
     {
         if (Call.IsLong)
@@ -77,7 +83,10 @@ internal sealed class PlannedCommand : StoreCommand
         return phase;
     }
 
-    /// <summary>Fetches the pages of a phase. Other commands may need them, so a disconnect cancels no get.</summary>
+    /// <summary>
+    /// Fetches the B-tree pages that a suspended operation needs. The reads continue even if the client disconnects, because
+    /// other commands may need the same pages.
+    /// </summary>
     public Task FetchAsync(Phase phase) =>
         phase == Phase.LongOperation
             ? Task.CompletedTask
@@ -111,22 +120,22 @@ internal sealed class PlannedCommand : StoreCommand
                 continue;
             }
             if (request.Result.Kind == ResultKind.Refused)
-                return 0; // The workspace has recorded the refusal, and the command will be aborted.
+                return 0; // The transaction has already recorded the refusal and will abort the command.
             Call.Server.Node.LargeValues.Trees.Set(request.Key, kind);
             valueBytes += request.Result.Value?.Length ?? 0;
             hasDependentWrite |= request.CreateOperation is not null;
-            // The results stay in memory while the command waits for its next step.
+            // Reserve memory for the results so far, because they are retained while the command waits to continue.
             var heldBytes = (Call.IsLong ? valueBytes : 0) + workspace.SelectedBytes - selectedBefore;
             if (heldBytes >= Reservation.MinBytes && !pipeline.AdmitIntermediate(heldBytes))
                 return 0;
             request = request.Next;
         }
-        // Count whole pages, because a selected element keeps its page in memory.
+        // Count whole B-tree pages, because each element that the command has read keeps its entire page in memory.
         var selectedBytes = workspace.SelectedBytes - selectedBefore;
         valueBytes += selectedBytes == 0 ? 0 : Math.Max(selectedBytes, workspace.PageBytes - pagesBefore);
         _response = _planned;
         var isLarge = selectedBytes >= MinCompactedBytes;
-        var storesElements = isLarge && hasDependentWrite; // Such a command usually responds with a number.
+        var storesElements = isLarge && hasDependentWrite; // Such a command, like SUNIONSTORE, usually returns a count.
         // PUBLISH is never encoded early, because its number of receivers is known only after the commit.
         if (Publishes || !(IsInExec || storesElements || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
             return valueBytes;
@@ -160,8 +169,8 @@ internal sealed class PlannedCommand : StoreCommand
     private StepCost GetCost(bool runsHandler) =>
         (runsHandler && Call.Spec.IsExpensive) || Call.IsLong ? StepCost.High : StepCost.Normal;
 
-    // Encoding the response reveals its errors before the commit. A short response about a large value, such as that of STRLEN,
-    // is kept in this form, so that the intermediate value does not stay in memory.
+    // Encodes the response before the commit to detect errors early. If a large value yields a short response, as with STRLEN,
+    // only the encoded response is kept, so that the value can be freed.
     private long Encode(long valueBytes, bool findsOnlyErrors)
     {
         var buffer = new ArrayBufferWriter<byte>();

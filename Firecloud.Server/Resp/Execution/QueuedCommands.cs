@@ -71,14 +71,14 @@ internal sealed class QueuedCommands(IClientContext client)
     /// <summary>Releases the memory that is charged for the commands.</summary>
     public void Release() => client.Account.SetUsage(ref _chargedBytes, 0);
 
-    /// <summary>Plans the commands for EXEC, and charges their memory to the client's batch.</summary>
+    /// <summary>Prepares the queued commands for EXEC, and transfers their memory charge to the client's current batch.</summary>
     public async ValueTask<List<StoreCommand>> PlanAsync()
     {
         client.Batch.ChargeQueuedBytes(_bytes);
         List<StoreCommand> commands = [];
         foreach (var call in _calls)
         {
-            // Time even small commands, because this loop bypasses the throttling that normally precedes each command.
+            // Measure the processor time even of small commands, because this loop bypasses the usual per-command throttling.
             using var step = await call.Account.BeginStepAsync(call.GetStepCost(valueBytes: long.MaxValue));
             call.Plan();
             commands.Add(call.Command ?? new PlannedCommand(call) { IsInExec = true });

@@ -8,8 +8,9 @@ using Firecloud.Server.Resp.Scripts;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Counts a channel's subscribers on all nodes, because PUBLISH in a script returns before its message is sent. The scripts of
-/// one transaction can share the counts, because they belong to one user and were all received before the first query.
+/// Counts a channel's subscribers on all nodes, because PUBLISH in a script must return that count before the message is sent.
+/// The counts are cached per transaction, which is safe because its scripts belong to one user and all arrived before the first
+/// count was taken.
 /// </summary>
 internal sealed class ReceiverCounts
 {

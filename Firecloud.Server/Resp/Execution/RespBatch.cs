@@ -1,8 +1,9 @@
 // A batch holds the commands that a connection has received together. They take effect in the order sent, either as operations
-// that are sent directly to the owners one after another, or as a pipeline in the GroupExecutor. For an unordered user, the
-// operations whose keys no other command of the batch uses are sent concurrently, before the pipeline.
+// that are sent directly to the shard owners one after another, or as a pipeline in the GroupExecutor. If the user is configured
+// as unordered, operations that share no key with another command in the batch are sent concurrently, before the pipeline.
 //
-// A write with an unknown outcome could still take effect after later commands, so the next batch fences it first.
+// A write with an unknown outcome could still take effect after later commands. The next batch therefore first fences that write,
+// which ensures that it can no longer be applied.
 using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -14,7 +15,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>The planned commands of one connection that use the store and have not run yet.</summary>
+/// <summary>Collects the commands of one connection that access the store, and runs them together.</summary>
 /// <param name="client">The connection.</param>
 /// <param name="smallBatchScheduler">
 /// The scheduler on which the connection continues after a small batch. Other batches continue on the thread pool.
@@ -26,7 +27,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private const int MaxShortSequence = 3;
     private const int MinBusyConnections = 24;
 
-    // A transaction writes two records per key, so under load, pipelined writes switch to individual requests sooner than reads.
+    // Weights the node's load for batches that write, so that they switch from one transaction to individual requests at a lower
+    // load than read-only batches do. A transactional write costs more, because it stores two records per key.
     private const int WriteCostFactor = 3;
 
     private readonly List<CommandCall> _calls = [];
@@ -35,9 +37,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
     private UnknownWrite? _writeToFence;
-    private RespRequest[]? _sequence; // The direct operations, if each is sent only when the previous one is done.
+    private RespRequest[]? _sequence; // The requests to send one at a time, or null if all are sent concurrently.
     private bool _hasWrites;
-    private Key _sampledKey; // The key of one randomly chosen edit of a collection.
+    private Key _sampledKey; // A random sample from the collection keys that this batch edits, used to detect contention.
     private int _sampleCount;
     private bool _hasEdits;
     private int? _hotEdit;
@@ -59,7 +61,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     private bool IsOrdered => client.Session.User is not { IsUnordered: true };
 
-    /// <summary>Adds a planned command, unless it needs neither a key nor the delivery of a message.</summary>
+    /// <summary>Adds a command to the batch. A command that neither accesses a key nor publishes a message is ignored.</summary>
     public void Add(CommandCall call)
     {
         if (call is { FirstRequest: null, Message: null, Command: null })
@@ -82,7 +84,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             Route(call);
     }
 
-    /// <summary>Takes over the charge for the commands that an EXEC of this batch runs.</summary>
+    /// <summary>Charges the client for the memory of an EXEC's queued commands until this batch is cleared.</summary>
     public void ChargeQueuedBytes(long bytes) => client.Account.SetUsage(ref _queuedBytes, _queuedBytes + bytes);
 
     /// <summary>Runs the commands and sets their responses.</summary>
@@ -100,7 +102,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     }
 
     /// <summary>Ensures that no earlier write of the connection can still take effect.</summary>
-    /// <returns>The refusal for the next command if that is not possible now, or null.</returns>
+    /// <returns>Null on success, or else the refusal with which the next command must fail.</returns>
     public async Task<OperationResult?> FenceAsync()
     {
         if (_writeToFence is not { } write)
@@ -112,7 +114,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             _writeToFence = null;
             return null;
         }
-        // Disconnect the client, so that it can reconnect and use the cells that are still available.
+        // Disconnect the client, so that it can reconnect and use the keys in other cells (replica groups).
         if (Server.Node.Configuration.Placement.HasOtherCells)
             client.Close();
         var cell = Server.Node.Cells.Placement.Map is { Cells.Count: > 1 } map ? $" in cell {map.Locate(write.Key).Cell}" : "";
@@ -124,7 +126,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         );
     }
 
-    /// <summary>Cancels the wait for directly sent operations, now and in the future. This method is thread-safe.</summary>
+    /// <summary>
+    /// Stops waiting for current and future requests that were sent directly to shard owners. This method is thread-safe.
+    /// </summary>
     public void Abandon()
     {
         _isAbandoned = true;
@@ -151,7 +155,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         ClientOverhead.Trim(_direct);
     }
 
-    /// <summary>Changes <see cref="Bytes"/>, and returns false if the client may not retain that much. It is thread-safe.</summary>
+    /// <summary>
+    /// Adds to <see cref="Bytes"/>, and returns false if the client then exceeds a memory limit. This method is thread-safe.
+    /// </summary>
     public bool TryCharge(long bytes)
     {
         var totalBytes = Interlocked.Add(ref _bytes, bytes);
@@ -178,7 +184,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private static bool IsDirect(CommandCall call) =>
         call.Spec.UsesVersions || call is { Command: null, FirstRequest: { Next: null, CreateOperation: null } };
 
-    // Assigns a command to a group if its collections require one. See "Collections" in docs/internals/command-groups.md.
+    // Marks a command to run in a transaction if a collection that it uses requires one, for example a large or contended one.
+    // See "Collections" in docs/internals/command-groups.md.
     private void Route(CommandCall call)
     {
         if (call.Command is ExecCommand exec)
@@ -199,7 +206,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         {
             _hasEdits = true;
             needsLock |= operation.Value!.Length > Server.Node.Limits.MaxValueBytes;
-            // Never lock a small hash for contention. Its owner edits it as fast as a string, and a lock nearly halves that rate.
+            // Skip contention detection for small hashes. The shard owner edits them as fast as strings, and locking them would
+            // nearly halve the throughput.
             if (type != ValueKind.Hash || values.Get(key) > 0)
             {
                 // Sample one edit per batch. Its edits run one at a time, so counting all would overestimate the contention.
@@ -219,7 +227,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         // A command reads each value once, however often it uses the key.
         if (use.NeedsValue && Server.GetExpectedBytes(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
             _expectedBytes += bytes;
-        // Refund overhead only for the first use of a key, because repeated uses send nothing that the store could throttle.
+        // The store throttles the operations that it receives, so refund part of their processor time to the client. Do so only
+        // once per key, because repeated uses of a key send nothing more to the store.
         if (CollectionsMarshal.GetValueRefOrAddDefault(_useCounts, use.Key, out _)++ == 0)
             client.Account.CreditOperation(use.Key.Length + valueBytes);
     }
@@ -243,9 +252,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         }
     }
 
-    // A transaction takes three round trips for any number of commands, but several times the processor time for each key.
-    // Sending the operations one after another is therefore faster if there are few, or if enough other connections keep the node
-    // busy. Returns the calls that have not run.
+    // Sends the operations one after another if that is faster than a transaction, and returns the calls that have not run. A
+    // transaction takes three round trips for any number of commands, but needs several times more processor time per key. It is
+    // therefore slower if there are few commands, or if other connections already keep the node busy.
     private async ValueTask<List<CommandCall>> SendInSequenceAsync(int busyConnections)
     {
         var load = _hasWrites ? WriteCostFactor * busyConnections : busyConnections;
@@ -256,11 +265,12 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _sequence = _calls.Count > 1 ? [.. _direct] : null;
         await SubmitDirectAsync();
         _sequence = null;
-        // The sequence stops at the first operation that fails or needs a paged collection. The latter counts as not run.
+        // Sending stops at the first operation that fails or needs a B-tree collection. Return the calls after it, and in the
+        // B-tree case also that call itself, because it must be retried in a transaction.
         return _calls[^(_pendingCount + (_direct[^(_pendingCount + 1)].NeedsTree ? 1 : 0))..];
     }
 
-    // Returns the calls that have not run.
+    // Sends the independent single-key commands concurrently, and returns the calls that still have to run in a transaction.
     private async ValueTask<List<CommandCall>> SendConcurrentlyAsync()
     {
         List<CommandCall> remaining = [];
@@ -325,7 +335,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     private Task SubmitDirectAsync()
     {
-        var done = new TaskCompletionSource(); // The scheduler completes it, because the connection continues on that thread.
+        var done = new TaskCompletionSource(); // Continuations run inline, on the scheduler that OnCompleted selects.
         (_completion, _pendingCount) = (done, _direct.Count);
         if (_isAbandoned)
             done.TrySetCanceled();

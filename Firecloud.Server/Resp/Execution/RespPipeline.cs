@@ -1,5 +1,6 @@
-// An evaluation never waits for memory, because other transactions may be waiting for its keys. A command whose response outgrows
-// the memory that can be reserved immediately is deferred, and the connection submits it again with a larger reservation.
+// A command never waits for memory inside a transaction, because other transactions may be waiting for its keys. If the memory
+// for its response cannot be reserved immediately, the command is deferred, and the connection submits it again with a larger
+// reservation.
 using System.Diagnostics;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -13,7 +14,8 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>The commands that a connection has submitted to the executor. Their memory is charged to the connection.</summary>
 internal sealed class RespPipeline : Pipeline
 {
-    // The size of a long read is not known in advance. This reservation limits the number of such reads that a user runs.
+    // The memory to reserve for a read of many collection elements, whose actual size is not known in advance. The reservation
+    // limits how many such reads a user can run concurrently.
     private const long LongReadBytes = 8 << 20;
 
     private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -34,18 +36,22 @@ internal sealed class RespPipeline : Pipeline
 
     public IClientContext Client { get; }
 
-    /// <summary>Gets a value indicating whether the pipeline neither joins nor delays another group.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the pipeline bypasses the user's queue and shares no transaction with other pipelines.
+    /// </summary>
     public bool RunsAlone { get; init; }
 
     /// <summary>Gets the memory that the connection has reserved for responses, in bytes.</summary>
     public long ReservedBytes { get; private set; }
 
-    /// <summary>Gets the reservation that a deferred command needs, in bytes.</summary>
+    /// <summary>Gets the memory that the connection must reserve before it resubmits a deferred command, in bytes.</summary>
     public long WantedBytes { get; private set; }
 
     private long MaxBytes => Client.Server.Settings.MaxOutputBytes;
 
-    /// <summary>Returns the refusal of a command that would read or return more than a client may retain.</summary>
+    /// <summary>
+    /// Creates the refusal for a command that would read or return more bytes than the per-client limit allows.
+    /// </summary>
     public static OperationResult CreateSizeRefusal(ServerContext server, string verb, long bytes, Key? key = null) =>
         OperationResult.Refused(
             RefusalCode.BadRequest,
@@ -55,7 +61,9 @@ internal sealed class RespPipeline : Pipeline
                 + "Nothing was written. Use fewer keys or elements at a time."
         );
 
-    /// <summary>Runs the commands, and sets the responses of the first <see cref="Pipeline.CompletedCount"/>.</summary>
+    /// <summary>
+    /// Runs the commands, and sets a response for each of the first <see cref="Pipeline.CompletedCount"/> commands.
+    /// </summary>
     /// <exception cref="OperationCanceledException">The connection has ended, and the outcome is unknown.</exception>
     public async Task RunAsync()
     {
@@ -111,7 +119,9 @@ internal sealed class RespPipeline : Pipeline
         }
     }
 
-    /// <summary>Returns true if a command may retain a response. Otherwise, aborts or defers the command.</summary>
+    /// <summary>
+    /// Returns true if a command's response fits in the client's memory. Otherwise, aborts or defers the command.
+    /// </summary>
     /// <param name="command">The command.</param>
     /// <param name="bytes">The size of the response so far, in bytes.</param>
     /// <param name="expectedBytes">The estimated size of the whole response, in bytes.</param>
@@ -126,15 +136,17 @@ internal sealed class RespPipeline : Pipeline
                 command.Keys is [var only] ? only.Key : default(Key?)
             );
         else if (bytes >= Reservation.MinBytes && bytes > ReservedBytes)
-            // Doubling keeps the number of waits small if the response outgrows the estimate.
+            // At least double the reservation, so that a response that keeps growing rarely has to wait for memory.
             Reserve(command, Math.Min(MaxBytes, Math.Max(2 * ReservedBytes, otherBytes + expectedBytes)));
         return command is { Abort: null, IsDeferred: false };
     }
 
-    /// <summary>Acts like <see cref="Admit"/> for the memory that the current command holds between its operations.</summary>
+    /// <summary>Applies the memory check of <see cref="Admit"/> to the current command's intermediate results.</summary>
     public bool AdmitIntermediate(long bytes) => Admit(_evaluated[^1], bytes, bytes);
 
-    /// <summary>Defers a long read, which the connection then submits in a pipeline that runs alone.</summary>
+    /// <summary>
+    /// Defers a command that reads many collection elements, so that the connection resubmits it in a pipeline of its own.
+    /// </summary>
     public void DeferLongRead(StoreCommand command) => (command.IsDeferred, WantedBytes) = (true, LongReadBytes);
 
     /// <inheritdoc/>
@@ -165,7 +177,8 @@ internal sealed class RespPipeline : Pipeline
             (command.IsDeferred, WantedBytes) = (true, bytes);
     }
 
-    // A pipeline can span many transactions, so the values of a finished transaction are released and no longer charged.
+    // Switches to the next transaction's copy of the keys, and stops charging the client for the values that the previous
+    // transaction wrote. One pipeline can span many transactions.
     private void ChangeWorkspace(Workspace? workspace)
     {
         foreach (var command in _evaluated)
@@ -201,8 +214,8 @@ internal sealed class RespPipeline : Pipeline
             throw new OperationCanceledException(); // The client has been evicted.
     }
 
-    // Most responses refer to the values that were read, so these are not counted twice. A written value that a later command
-    // has deleted takes no memory.
+    // Charges the client for the values read and written. Response bytes are subtracted, because they are already charged and
+    // mostly refer to the values read. Written values that a later command has deleted are not charged.
     private bool UpdateCharge() =>
         Client.Account.SetUsage(
             ref _chargedBytes,

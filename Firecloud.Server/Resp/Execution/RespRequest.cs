@@ -42,7 +42,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     public RespRequest? Next { get; set; }
 
     /// <summary>
-    /// True if the operation was not executed because it needs a paged collection, which requires a transaction.
+    /// True if the operation must be retried in a transaction, because it needs a collection stored as a B-tree.
     /// </summary>
     public bool NeedsTree { get; private set; }
 
@@ -65,7 +65,10 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
         }
     }
 
-    /// <summary>Completes the read of a collection that the owner has returned. The caller accounts for the time.</summary>
+    /// <summary>
+    /// Applies a collection read to the value that the shard owner returned, unless the collection is stored as a B-tree. The
+    /// caller must charge the processor time to the client.
+    /// </summary>
     public void ReadFlat()
     {
         if (Operation is CollectionOperation read && !NeedsTree)

@@ -16,7 +16,8 @@ internal static class Responses
         $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
 
     /// <summary>
-    /// Returns the error for a read that timed out waiting for processor time, or whose client closed its input.
+    /// Returns the error for a read that stopped waiting for processor time, because it timed out or the client closed its side
+    /// of the connection.
     /// </summary>
     public static string NoTurn(CommandCall call) =>
         call.Account.ReadsStopped.IsCancellationRequested

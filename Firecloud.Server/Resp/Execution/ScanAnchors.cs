@@ -11,7 +11,9 @@ using Firecloud.Server.Ranges;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>Converts between the cursor of a SCAN in key order and its anchor. The class is thread-safe.</summary>
+/// <summary>
+/// Converts between a numeric SCAN cursor and its anchor, the key at which an ordered scan resumes. The class is thread-safe.
+/// </summary>
 /// <param name="node">The local node.</param>
 internal sealed class ScanAnchors(FirecloudNode node)
 {
@@ -29,7 +31,7 @@ internal sealed class ScanAnchors(FirecloudNode node)
     public long Add(Key anchor)
     {
         var cursor = GetCursor(anchor);
-        // A cursor that two keys share must not resolve to either of them, because the later one would skip keys.
+        // If two keys hash to the same cursor, cache neither, because resuming at the wrong key could skip keys.
         var isAmbiguous = GetCached(cursor) is { } other && other != anchor;
         Volatile.Write(ref _cache[cursor % CacheSlots], isAmbiguous ? null : anchor.Bytes);
         return cursor;

@@ -9,12 +9,13 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>A call of EVAL or one of its variants. The script can run several times, and its last run counts.</summary>
+/// <summary>A call of EVAL or one of its variants. The script may be rerun, and only its last run takes effect.</summary>
 internal sealed class ScriptInvocation : StoreCommand
 {
     private const int FirstKeyIndex = 3;
 
-    // Deferred denials do not count toward the client's memory limit, so denials beyond this size are audited immediately.
+    // The maximum size of the permission denials that are buffered for the audit log. Further denials are logged immediately,
+    // because the buffer does not count toward the client's memory limit.
     private const int MaxDeferredDenialBytes = 8 * 1024;
 
     private readonly int _keyCount;
@@ -56,7 +57,9 @@ internal sealed class ScriptInvocation : StoreCommand
     /// <summary>Gets the RESP version of the response.</summary>
     public int Protocol { get; }
 
-    /// <summary>Gets a value indicating whether the command or the script excludes writes.</summary>
+    /// <summary>
+    /// Gets a value indicating whether writes are forbidden, either by the command (such as EVAL_RO) or by the script's flags.
+    /// </summary>
     public bool IsReadOnly { get; }
 
     /// <summary>Gets a value indicating whether the script may write, which also depends on the rights of the user.</summary>
@@ -88,7 +91,7 @@ internal sealed class ScriptInvocation : StoreCommand
             await run.ExecuteAsync();
             (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages, run.ReplacedKeys), run.WrittenKeys);
             Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
-            // Abort if the connection has closed, because its final audit may have missed the keys that this run wrote.
+            // Abort if the connection has closed, because the audit entry written on close may lack this run's written keys.
             Interlocked.MemoryBarrier();
             return Flow.IsClosed ? throw new OperationCanceledException() : run.ResultBytes;
         }
@@ -99,7 +102,10 @@ internal sealed class ScriptInvocation : StoreCommand
         }
     }
 
-    /// <summary>Audits a command of the script if the user may not run it, because the script can hide the error.</summary>
+    /// <summary>
+    /// Records a command in the audit log if the script's user lacks permission for it. The denial must be recorded here, because
+    /// the script can catch the error.
+    /// </summary>
     /// <param name="command">The command.</param>
     /// <param name="isSpeculative">True if the run has guessed the value of a key and may therefore be discarded.</param>
     public void AuditIfDenied(CommandCall command, bool isSpeculative)
@@ -122,7 +128,9 @@ internal sealed class ScriptInvocation : StoreCommand
                 + "other scripts of this user were running. Nothing was written, so it is safe to retry."
         );
 
-    /// <summary>Makes a key available before a command of the script uses it.</summary>
+    /// <summary>
+    /// Prepares for the script's access to a key that is not declared in KEYS, and prefetches its value if needed.
+    /// </summary>
     public async ValueTask ProvideAsync(Workspace workspace, Key key, CommandSpec command)
     {
         if (_declaredKeys.Contains(key))
@@ -132,7 +140,8 @@ internal sealed class ScriptInvocation : StoreCommand
             Call.Client.Notifications.Tracking?.OnUndeclaredRead(key, isAlreadyRead: workspace.Contains(key));
         if (!workspace.WantsHints || workspace.Contains(key))
             return;
-        // The read is only a hint. It must not wait for a lock, whose holder may be waiting for the locks of this script.
+        // The value serves only as a guess, so read it without waiting for a lock. Waiting could deadlock, because the lock
+        // holder may be waiting for this script's locks.
         var peek = new Phase(
             [(key, TransactionStep.CreatePeek(TransactionStep.NeverWaits))],
             DeadlineMs - Call.Server.Time.MonotonicMs()
@@ -141,7 +150,7 @@ internal sealed class ScriptInvocation : StoreCommand
         workspace.Guess(key, peek.Results[0]);
     }
 
-    // The audit log must not record an error response as a refusal, because the writes of the script have been committed.
+    // Report no error to the audit log, which would record it as a refusal although the script's writes have been committed.
     private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun.Response, firstError: null);
 
     // This class is thread-safe, because a closing connection logs the denials while the script may still be running.

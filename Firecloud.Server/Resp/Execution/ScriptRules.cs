@@ -5,8 +5,10 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>Decides which commands a script may call.</summary>
 internal static class ScriptRules
 {
-    /// <summary>Returns the reason why a command that Redis may allow in a script cannot run, or null.</summary>
-    /// <remarks>An unknown command counts as well, because a newer Redis version or a module may have it.</remarks>
+    /// <summary>
+    /// Returns an error message if a script calls a command that Redis may allow but Firecloud cannot run, and null otherwise.
+    /// </summary>
+    /// <remarks>This includes unknown commands, because a newer Redis version or a module may provide them.</remarks>
     public static string? GetUnsupportedReason(CommandCall call) =>
         ReferenceEquals(call.Spec, CommandSpec.Unknown) || call.Spec.Group == CommandSpec.UnsupportedGroup
             ? $"The script called {RespErrors.Excerpt(call[0]).ToUpperInvariant()}, which Firecloud does not support."
@@ -35,7 +37,7 @@ internal static class ScriptRules
             || call.Spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal)
         ) && !(call.Spec.Subcommands.Count > 0 && call.Count == 2 && call.Is(1, "HELP"));
 
-    // Commands are allowed by their group, so that a new command that changes the connection or the node is excluded by default.
+    // This is an allowlist of command categories, so that new connection or server commands are forbidden in scripts by default.
     private static bool IsAllowed(CommandCall call) =>
         call.Spec.Plan is not null
         && !call.IsAdmin

@@ -15,22 +15,25 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="workspace">The copy of the keys.</param>
 internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace)
 {
-    // The most that one step counts toward the time limit, because elapsed time includes GC pauses and other processes.
+    // Caps how much one interpreter step counts toward the script's time limit, because wall-clock time also includes GC pauses
+    // and time given to other processes.
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
-    private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A command that the next step continues.
+    private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A suspended command to resume.
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
     public byte[] Response { get; private set; } = [];
 
-    /// <summary>Gets the keys of the commands that write, and the channels of published messages.</summary>
+    /// <summary>Gets the keys that the script's write commands have used, and the channels to which it has published.</summary>
     public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
 
-    /// <summary>Gets the keys whose whole value was replaced or deleted. They are collected only for NOLOOP.</summary>
+    /// <summary>
+    /// Gets the keys whose whole value was replaced or deleted. They are collected only for CLIENT TRACKING NOLOOP.
+    /// </summary>
     public HashSet<Key>? ReplacedKeys { get; private set; }
 
     /// <summary>Gets the messages that the script has published.</summary>
@@ -44,7 +47,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private ScriptSettings Settings => Client.Server.Settings.Scripts;
 
-    /// <summary>Runs the script to its end. As in Redis, an error of the script is a response and keeps earlier writes.</summary>
+    /// <summary>
+    /// Runs the script to completion. As in Redis, a script error becomes the response and does not roll back earlier writes.
+    /// </summary>
     /// <exception cref="ScriptStoppedException">
     /// The script has exceeded a limit, or needs a key that is not available.
     /// </exception>
@@ -115,7 +120,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             throw new ScriptStoppedException(invocation.CreateTimeout());
     }
 
-    // Completes the request with which the previous step ended, and runs the next step.
+    // Handles the request for which the script has yielded, such as redis.call, and resumes the script until it yields again.
     private LuaStep Advance(ref LuaInterpreter? interpreter, LuaStep step, PlannedCommand? command)
     {
         if (interpreter is null)
@@ -129,7 +134,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
         else if (command is not null)
             interpreter.Respond(Encode(command, interpreter.CallProtocol));
-        // A slow step must not occupy a thread that serves other clients.
+        // Large Lua objects can make the next step slow, so pause and move to the work queue instead of blocking other clients.
         if (interpreter.HasLargeObjects && !Client.Server.Work.IsCurrentThread)
             return LuaStep.Paused;
         step = interpreter.Resume();
@@ -200,7 +205,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             throw LuaInterpreter.CreateMemoryError(Settings);
     }
 
-    // A short command can have a response of any size, for example MGET with one key repeated many times.
+    // Limits the response size, because even a short command can return a huge response, such as MGET with a repeated key.
     private sealed class BoundedBuffer(ScriptSettings settings) : IBufferWriter<byte>
     {
         private readonly ArrayBufferWriter<byte> _buffer = new();

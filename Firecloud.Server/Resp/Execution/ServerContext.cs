@@ -99,7 +99,9 @@ internal abstract class ServerContext
     public UserScripts GetScripts(RespSession session) =>
         _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
 
-    /// <summary>Returns the size of the value that a command on a key processes in bytes, or 0 if small or unknown.</summary>
+    /// <summary>
+    /// Returns the size of a key's value in bytes if it is known to be large and is not a B-tree, and 0 otherwise.
+    /// </summary>
     public int GetExpectedBytes(Key key) =>
         Node.LargeValues.Get(key) is > 0 and var bytes && !Node.LargeValues.Trees.Contains(key) ? bytes : 0;
 

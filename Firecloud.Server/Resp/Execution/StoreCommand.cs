@@ -29,18 +29,20 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     public abstract ResponseWriter Response { get; }
 
     /// <summary>Evaluates the command, and sets <see cref="Response"/> and <see cref="GroupCommand.Publishes"/>.</summary>
-    /// <param name="workspace">The group's copy of the keys.</param>
+    /// <param name="workspace">The transaction's local copy of the keys.</param>
     /// <param name="pipeline">The pipeline that limits the size of the response.</param>
     /// <returns>The number of bytes that the response retains.</returns>
     /// <exception cref="OperationCanceledException">The connection has ended.</exception>
     /// <exception cref="Scripts.ScriptStoppedException">The command must be aborted.</exception>
     public abstract ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline);
 
-    /// <summary>Returns the written keys whose changes need no invalidation after the response.</summary>
+    /// <summary>
+    /// Returns the keys that this command wrote and for which its own client needs no further CLIENT TRACKING invalidation.
+    /// </summary>
     /// <param name="isNoLoop">True if the client tracks keys with NOLOOP.</param>
     public abstract IEnumerable<Key> GetOwnWrites(bool isNoLoop);
 
-    /// <summary>Drops the values of the latest evaluation, which no response needs and no client is charged for.</summary>
+    /// <summary>Releases the values that the latest evaluation has read, once they are no longer needed for a response.</summary>
     public virtual void ReleaseResults() { }
 
     /// <summary>Sets the response of the call from the command's final result.</summary>
@@ -52,7 +54,9 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
             call.Response = result.Outcome == Outcome.Applied ? Response : writer => writer.NullArray();
     }
 
-    /// <summary>Declares a key, and adds the size of its value to the estimate if the value is known to be large.</summary>
+    /// <summary>
+    /// Registers a key that the command uses, and adds the key and value sizes to the command's estimated size.
+    /// </summary>
     protected void Declare(KeyUse use, int valueBytes)
     {
         Keys.Add(use);

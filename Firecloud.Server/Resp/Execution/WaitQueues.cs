@@ -1,5 +1,6 @@
-// The queues only decide when a blocked connection tries to pop, so a wrong count costs time but never an element. All waiters of
-// a key share one watch and one read for each change. See docs/internals/collections.md.
+// These queues only decide when a connection that is blocked in a command such as BLPOP retries its pop. A wrong element count
+// can therefore delay a pop, but never loses an element. All waiters on a key share one watch, and one read per change. See
+// docs/internals/collections.md.
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
@@ -16,10 +17,12 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="user">The user to whom the reads and watches are charged.</param>
 internal sealed class WaitQueues(ServerContext server, string user)
 {
-    /// <summary>The number of keys that get a watch. The rest of the user's quota remains for subscriptions.</summary>
+    /// <summary>
+    /// The maximum number of keys to watch instead of polling. The rest of the user's watch quota is left for subscriptions.
+    /// </summary>
     public const int MaxWatchedKeys = 64;
 
-    /// <summary>The number of keys without a watch that one tick reads.</summary>
+    /// <summary>The maximum number of unwatched keys to poll per tick.</summary>
     public const int MaxPollsPerTick = 128;
 
     public const int TickMs = 100;
@@ -43,7 +46,10 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
     private long NowMs => server.Time.MonotonicMs();
 
-    /// <summary>Returns true if a pop would probably find nothing, or only the elements of older waiters.</summary>
+    /// <summary>
+    /// Returns true if a blocking pop should queue without trying first, because the keys are probably empty or earlier waiters
+    /// will take all their elements.
+    /// </summary>
     public bool ShouldQueue(Key[] keys)
     {
         lock (_lock)
@@ -74,7 +80,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
         }
     }
 
-    /// <summary>Removes a waiter, and offers the elements that it has left to the next ones.</summary>
+    /// <summary>Removes a waiter from its queues, and offers any remaining elements to the next waiters.</summary>
     public void Remove(Waiter waiter)
     {
         lock (_lock)
@@ -94,8 +100,10 @@ internal sealed class WaitQueues(ServerContext server, string user)
         }
     }
 
-    /// <summary>Reads the keys of a waiter, which keeps its position and is woken again if an element is left for it.</summary>
-    /// <returns>The result for each key, whose number is the count of elements.</returns>
+    /// <summary>
+    /// Reads a waiter's keys, and wakes waiters in queue order for the elements found. The waiter keeps its queue position.
+    /// </summary>
+    /// <returns>One result per key, with the element count in its Number property.</returns>
     public async Task<OperationResult[]> CheckAsync(Waiter waiter)
     {
         waiter.IsWoken = false;
@@ -112,7 +120,8 @@ internal sealed class WaitQueues(ServerContext server, string user)
         return results;
     }
 
-    // Only the type and the count are kept, so that the values need no memory reservation. A string counts as one element.
+    // Reduces a read result to its type and element count, so that no memory must be reserved for the value. A string counts as
+    // one element.
     private static OperationResult Summarize(Key key, OperationResult result)
     {
         var count = result.Value is null ? 0L : 1;
@@ -154,7 +163,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
         queue.FailingSinceMs = null;
     }
 
-    // Reads the key again, after the read that is in flight.
+    // Rereads the key. If a read is already in flight, the new read starts when that one completes.
     private void Refresh(KeyQueue queue)
     {
         lock (_lock)
@@ -231,7 +240,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
                     _nextWatchMs = NowMs + WatchLingerMs;
                     StopWatch(queue);
                 }
-                Refresh(queue); // The watch reports only later changes.
+                Refresh(queue); // Reread the key, because it may have changed before the watch was established.
             }
         });
     }

@@ -11,7 +11,7 @@ internal sealed class WatchedKeys(IClientContext client)
 {
     private const int EntryOverheadBytes = 300;
 
-    // The state that the first WATCH of each key has found, without the value.
+    // The state of each key when it was first watched, without its value.
     private readonly Dictionary<Key, OperationResult> _keys = [];
     private int _failedCount; // A WATCH counts as failed until its response is written.
     private long _bytes;
@@ -25,8 +25,10 @@ internal sealed class WatchedKeys(IClientContext client)
     /// <summary>Records a WATCH that was rejected before it read its keys.</summary>
     public void MarkFailed() => _failedCount++;
 
-    /// <summary>Watches the keys of planned Peek operations. A key that is already watched keeps its first state.</summary>
-    /// <returns>The response of WATCH, which records the states that the operations have found.</returns>
+    /// <summary>
+    /// Watches the keys that the given requests will read. A key that is already watched keeps its original state.
+    /// </summary>
+    /// <returns>A delegate that records the state read for each key and writes the WATCH response.</returns>
     public ResponseWriter Add(RespRequest[] peeks)
     {
         _failedCount++;

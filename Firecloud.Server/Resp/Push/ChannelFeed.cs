@@ -12,8 +12,8 @@ namespace Firecloud.Server.Resp.Push;
 internal readonly record struct DeliveryTarget(int Index, ChannelMessage Message, UserSubscriptions Group);
 
 /// <summary>
-/// Passes published messages to the subscribers of one user, in order, and charges the time to that user. If the feed falls too
-/// far behind, the subscribers that would miss messages are disconnected. This class is thread-safe.
+/// Delivers published messages to one user's subscribers in order, and charges the processor time to that user. If delivery falls
+/// too far behind, the subscribers that would miss messages are disconnected. This class is thread-safe.
 /// </summary>
 internal sealed class ChannelFeed
 {
@@ -30,9 +30,11 @@ internal sealed class ChannelFeed
     /// <summary>Queues messages.</summary>
     public void Post(List<DeliveryTarget> targets) => Post(new Delivery(targets));
 
-    /// <summary>Queues messages, and waits until they have been queued for the connections or discarded.</summary>
+    /// <summary>
+    /// Queues messages for delivery, and waits until they have been passed to the subscribers' connections or discarded.
+    /// </summary>
     /// <param name="targets">The messages and their subscriptions.</param>
-    /// <param name="receivers">The receiver counts, to which the matching patterns are added.</param>
+    /// <param name="receivers">The receiver count of each message, which is incremented per matching pattern.</param>
     public Task<int[]> PostAndCountAsync(List<DeliveryTarget> targets, int[] receivers)
     {
         var completion = new TaskCompletionSource<int[]>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -82,7 +84,7 @@ internal sealed class ChannelFeed
 
     private sealed record Delivery(List<DeliveryTarget> Targets)
     {
-        // True if the subscriptions have missed messages, in which case the targets contain none.
+        // True if this entry carries no messages, and only reports that its subscriptions have missed some.
         public bool IsLost { get; init; }
 
         public int[]? Receivers { get; init; }

@@ -1,7 +1,7 @@
-// The publisher's thread only looks a message up, which takes a bounded time for each subscribing user. Matching patterns and
-// queuing the message for each connection take longer, so they run in the feed of the subscribing user and are charged to that
-// user. A publisher waits only for the feed of its own user. That slows it down to the rate at which its own subscribers are
-// served, while the subscriptions of other users cannot delay it.
+// The publisher's thread only looks up a message's subscriptions, which takes a bounded time per subscribing user. Matching
+// patterns and queuing the message for each connection take longer, so they run in the subscribing user's ChannelFeed and are
+// charged to that user. A publisher waits only for its own user's feed. It is therefore throttled by that user's subscribers, but
+// cannot be delayed by those of other users.
 using System.Collections.Concurrent;
 using System.Numerics;
 using Firecloud.Actors.Runtime;
@@ -20,12 +20,12 @@ namespace Firecloud.Server.Resp.Push;
 /// <param name="counters">The counters of the node.</param>
 internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
 {
-    // Patterns are indexed by at most this many of the bytes before their first wildcard. A message needs one lookup for each
-    // length that is in use, and then reaches only the feeds of users whose patterns may match.
+    // Patterns are indexed by their literal prefix, truncated to this length. A message needs one lookup per prefix length in
+    // use, and is then queued only for users whose patterns may match.
     private const int MaxIndexedPrefixBytes = 32;
     private const int SubscriptionsPerTurn = 1024;
 
-    // Queries bypass fair scheduling, so the number of pattern bytes that one query examines is limited.
+    // The maximum number of pattern bytes to examine when counting a channel's receivers, which bypasses fair scheduling.
     private const int MaxQueryPatternBytes = 256 * 1024;
 
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
@@ -41,14 +41,18 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     public SubscriptionIndex Channels { get; } = new();
 
     /// <summary>Returns the number of distinct patterns that have subscribers.</summary>
-    /// <remarks>A user with key prefixes sees only its own, because it could otherwise test which patterns others use.</remarks>
+    /// <remarks>
+    /// For a user restricted to key prefixes, only that user's patterns count, so that others' are not revealed.
+    /// </remarks>
     public int CountPatterns(Principal user) =>
         user.Prefixes.Count == 0 ? _patternUses.Names.Count : _patternUsesByUser.GetValueOrDefault(user.Name)?.Names.Count ?? 0;
 
     /// <summary>Returns the number of clients that subscribe to a channel by its name.</summary>
     public int CountSubscribers(byte[] channel) => Channels.Find(channel).Sum(group => group.Subscriptions.Count);
 
-    /// <summary>Returns this node's part of the result of a query, without applying any rights.</summary>
+    /// <summary>
+    /// Evaluates a cluster-wide subscription query against this node's subscriptions, without checking permissions.
+    /// </summary>
     /// <param name="query">The query.</param>
     /// <param name="maxBytes">The approximate maximum size of a page of names, in bytes.</param>
     public SubscriptionPage Report(SubscriptionQuery query, int maxBytes) =>
@@ -70,11 +74,14 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
 
     public void Remove(Subscription subscription) => Update(subscription, -1);
 
-    /// <summary>Removes subscriptions that have ended. A large number is removed in turns that are charged to the user.</summary>
+    /// <summary>
+    /// Removes subscriptions that have ended. Large sets are removed in batches on the work queue, charged to their user.
+    /// </summary>
     public Task RemoveAsync(Subscription[] subscriptions) => ForEachAsync(subscriptions, subscriptions[0].User.Name, Remove);
 
     /// <summary>
-    /// Disconnects the subscribers that may have missed messages of a user. Redis clients detect a loss only in this way.
+    /// Disconnects the subscribers that may have missed messages published by a user. A disconnect is the only way to signal lost
+    /// messages to a Redis client.
     /// </summary>
     /// <param name="user">The name of the user, to whom the work is charged.</param>
     /// <param name="rights">The user's rights, which limit the affected channels, or null if they are not known.</param>
@@ -87,7 +94,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
                 subscription.Client.OnMessagesLost(subscription, "Another node has discarded messages that the client may need.");
         });
 
-    /// <summary>Passes the messages of a user to the subscribers, and returns the number of receivers of each message.</summary>
+    /// <summary>Delivers the messages that a user has published, and returns the number of receivers of each message.</summary>
     public Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages)
     {
         var receivers = new int[messages.Count];
@@ -129,7 +136,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
         }
     }
 
-    // Counts the receivers as DeliverAsync does. Sets HasMore if the user has too many patterns to examine.
+    // Counts a channel's subscribers plus the user's own matching patterns. Sets HasMore if there are too many to examine.
     private SubscriptionPage CountReceivers(string user, byte[] channel)
     {
         var (count, budget) = (CountSubscribers(channel), (long)MaxQueryPatternBytes);

@@ -18,7 +18,10 @@ internal static class ChannelNames
     public static bool IsReserved(ReadOnlySpan<byte> name) =>
         name.StartsWith("__keyspace@"u8) || name.StartsWith("__keyevent@"u8) || name.StartsWith("__redis__:"u8);
 
-    /// <summary>Returns true if a user may learn that a channel has subscribers. A reserved name can contain any key.</summary>
+    /// <summary>
+    /// Returns true if a user may learn that a channel has subscribers. Reserved channels are restricted, because their names can
+    /// reveal keys that the user may not read.
+    /// </summary>
     public static bool IsVisible(Principal user, byte[] name) =>
         user.CanSeeKey(name) && (user.Prefixes.Count == 0 || !IsReserved(name));
 

@@ -33,10 +33,11 @@ internal sealed class ClientNotifications(
     // The maximum number of channels and patterns of one client. A SignalR server needs a channel for each of its own clients.
     private const int MaxSubscriptions = 100_000;
 
-    // The maximum number of patterns, and also of subscriptions to key changes, of one client.
+    // The per-client limit that applies separately to pattern subscriptions and to key change subscriptions.
     private const int MaxExpensiveSubscriptions = 1024;
 
-    // Encoding a push message of this size takes tens of microseconds at most, even for a hash with many small fields.
+    // Larger push messages are encoded on the work queue. Up to this size, encoding takes tens of microseconds at most, even for
+    // a hash with many small fields.
     private const int MaxInlinePushBytes = 2048;
 
     // The maximum total size of the queued messages, in bytes.
@@ -225,7 +226,8 @@ internal sealed class ClientNotifications(
     public void Disconnect(string reason) => client.Abort(reason);
 
     /// <summary>
-    /// Writes the queued push messages, and may continue on the thread of the work queue. No command may be in flight.
+    /// Writes the queued push messages. Call this method only while no command is in flight. The caller may resume on the work
+    /// queue's thread.
     /// </summary>
     /// <exception cref="OperationCanceledException">The client has disconnected or stopped reading.</exception>
     public ValueTask WriteAsync(RespWriter writer, int protocol)
@@ -262,7 +264,7 @@ internal sealed class ClientNotifications(
         Reset();
     }
 
-    // A message stays in the queue while it waits for its turn, so that it still counts toward the limits.
+    // A message is dequeued only after the wait for processor time, so that it counts toward the buffer limits until then.
     private async ValueTask WriteQueuedAsync(RespWriter writer)
     {
         if (_tracking is { } tracking)
@@ -290,7 +292,7 @@ internal sealed class ClientNotifications(
                 UpdateMemoryUsage();
             }
             message.Write(writer);
-            step.End(); // Unlike a response, a push message gets no per-byte discount, because the store did not throttle it.
+            step.End(); // Charge the full encoding time. Only responses get a discount, because the store throttles them.
             await flushIfFull();
         }
     }
@@ -314,16 +316,16 @@ internal sealed class ClientNotifications(
     {
         if (_watchedPrefix == prefix)
             Enqueue(CreateWatchMessage(UserFeed.Gap), 0);
-        // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
-        // that they have missed messages after a lost connection, and subscribe again. The changes of a stalled cell are not
-        // missed yet: they are delivered when the cell returns, or another gap follows.
+        // Redis pub/sub cannot report missed changes, so disconnect the subscriber, which then assumes a loss and subscribes
+        // again. Changes that are only delayed by a stalled cell (replica group) need no disconnect, because they are either
+        // delivered when the cell recovers or reported by another gap event.
         if (!isDelay && (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix)))
             Disconnect("The client may have missed key change notifications and must reconnect and subscribe again.");
     }
 
     private void OnChange(string prefix, byte[] key, in WatchEvent watchEvent)
     {
-        // If the value was omitted, the change is older than this client's watch, which would otherwise have requested the value.
+        // Skip events whose value was omitted. They predate this client's watch, because that watch always requests values.
         if (_watchedPrefix == prefix && !watchEvent.IsValueOmitted)
             Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.StoredBytes.Length ?? 0));
         if (_channels.Count + _patterns.Count == 0)
@@ -385,7 +387,7 @@ internal sealed class ClientNotifications(
 
     private void Enqueue(ResponseWriter message, long bytes)
     {
-        // A single message is accepted whatever its size, because the size limit of a value is configurable.
+        // An empty queue accepts a message of any size, because the configured maximum value size may exceed the buffer limit.
         if (_pendingBytes > 0 && _pendingBytes + bytes + EntryOverheadBytes > MaxBufferedBytes)
         {
             Disconnect($"The client is not reading its push messages, and more than {MaxBufferedBytes} bytes are queued.");

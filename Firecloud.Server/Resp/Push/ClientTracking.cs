@@ -1,5 +1,5 @@
-// Changes are only queued when they arrive. The connection decides between batches which of them become invalidations. At that
-// time the responses to all earlier reads have been written, so a key can safely leave the tracked set, and the versions of the
+// Key changes are queued on arrival, and the connection decides between command batches which of them become invalidations. By
+// then, the responses to all earlier reads have been written, so a key can safely leave the tracked set, and the versions of the
 // connection's own writes are known.
 using System.Text;
 using Firecloud.Client;
@@ -102,7 +102,9 @@ internal sealed class ClientTracking(ClientAccount account)
         }
     }
 
-    /// <summary>Ends the effect of CLIENT CACHING, and returns true if the keys of the current command are tracked.</summary>
+    /// <summary>
+    /// Consumes any pending CLIENT CACHING request, and returns true if the current command's keys must be tracked.
+    /// </summary>
     public bool TakeCachingDecision()
     {
         var isCached = Mode switch
@@ -141,7 +143,10 @@ internal sealed class ClientTracking(ClientAccount account)
         }
     }
 
-    /// <summary>Remembers the changes that a command has made in a transaction. A delete has no version.</summary>
+    /// <summary>
+    /// Records the writes that this client has committed in a transaction, so that their change events can be recognized as its
+    /// own. An entry without a version represents a delete.
+    /// </summary>
     public void OnCommitted(List<(Key Key, RecordVersion Version)> changes)
     {
         lock (_lock)
@@ -170,8 +175,8 @@ internal sealed class ClientTracking(ClientAccount account)
     /// <summary>Remembers an operation of the current batch, so that its change can be recognized as the client's own.</summary>
     public void OnSubmitted(ITrackedRequest request)
     {
-        // A watch may merge another client's write into a later write of this client. With NOLOOP the client receives nothing for
-        // a recognized change, which is safe only if its write has replaced the whole value.
+        // NOLOOP suppresses the invalidation for the client's own write, but a watch may merge another client's earlier write
+        // into the same event. Suppressing that event is safe only if this client's write has replaced the whole value.
         if (IsNoLoop ? request.Operation is { Kind: OperationKind.Put } or { DeletesKey: true } : !request.Operation.IsRead)
             _ownWrites.Add(request);
     }
@@ -212,7 +217,7 @@ internal sealed class ClientTracking(ClientAccount account)
         }
     }
 
-    /// <summary>Handles an event of the watch of a prefix. This method is thread-safe.</summary>
+    /// <summary>Handles a watch event for a tracked key prefix. This method is thread-safe.</summary>
     /// <returns>True if the connection must call <see cref="WriteTo"/>.</returns>
     public bool OnWatchEvent(string prefix, in WatchEvent watchEvent)
     {

@@ -43,7 +43,7 @@ internal sealed class DeliveryQueue<T>(FairWorkQueue work, string user, Func<T, 
     {
         lock (_lock)
         {
-            // A single event is accepted whatever its size, because the size limit of a value is configurable.
+            // An empty queue accepts an event of any size, because the configured maximum value size may exceed MaxBytes.
             var isFull =
                 _waiting.TryPeek(out var oldest)
                 && (Bytes + bytes > MaxBytes || Stopwatch.GetElapsedTime(oldest.Added) > MaxDelay);
@@ -72,7 +72,7 @@ internal sealed class DeliveryQueue<T>(FairWorkQueue work, string user, Func<T, 
         }
     }
 
-    // Processes events until the queue is empty. Each turn is charged for the duration of the previous one.
+    // Processes events in time slices until the queue is empty. Each slice's duration is charged when the next is requested.
     private async Task RunAsync()
     {
         for (var cost = TimeSpan.Zero; await work.TakeTurn(_flow, cost); )

@@ -23,7 +23,9 @@ internal static class KeyEvents
         : change.HasExpired ? Expired
         : Deleted;
 
-    /// <summary>Returns true if a value of notify-keyspace-events names only classes that fire. The class A means all.</summary>
+    /// <summary>
+    /// Returns true if a notify-keyspace-events value lists only supported event classes, or the alias A for all.
+    /// </summary>
     public static bool AreClassesSupported(ReadOnlySpan<byte> classes) =>
         !classes.IsEmpty && !classes.ContainsAnyExcept(SupportedClasses);
 }

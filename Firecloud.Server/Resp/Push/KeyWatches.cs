@@ -54,7 +54,8 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
     private const int MaxPrefixes = 512;
     private const int MaxPrefixesPerClient = 64;
 
-    // Marks a prefix that stands for exactly one key. No decoded prefix starts with an unpaired surrogate.
+    // A leading marker that turns a watch prefix into an exact key. It is an unpaired surrogate, so it cannot occur at the start
+    // of a real prefix that was decoded from UTF-8.
     private const char ExactKeyMarker = '\uDC00';
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
@@ -76,7 +77,10 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
     private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
 
-    /// <summary>Returns the value to use as a prefix in order to watch only one key, which depends on only one cell.</summary>
+    /// <summary>
+    /// Returns a special prefix that matches only the given key. Unlike a prefix watch, a watch on one key needs only the cell
+    /// (replica group) that stores the key.
+    /// </summary>
     public static string ForKey(string key) => StoreKey.FromString(key).ValidationError is null ? ExactKeyMarker + key : key;
 
     /// <summary>

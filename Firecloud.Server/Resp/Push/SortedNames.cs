@@ -7,7 +7,9 @@ namespace Firecloud.Server.Resp.Push;
 /// <summary>A set of channel names or patterns in byte order. Any thread may read, but only one at a time may write.</summary>
 internal sealed class SortedNames
 {
-    /// <summary>The bytes that a name adds to the size of a page. They also bound the number of names in a page.</summary>
+    /// <summary>
+    /// The overhead counted per name in a result page, so that the page's size limit also bounds its number of names.
+    /// </summary>
     public const int OverheadBytes = 32;
 
     private volatile ImmutableSortedSet<byte[]> _names = ImmutableSortedSet.Create(Order);
@@ -19,7 +21,7 @@ internal sealed class SortedNames
     /// <summary>Adds or removes a name.</summary>
     public void Update(byte[] name, bool isPresent) => _names = isPresent ? _names.Add(name) : _names.Remove(name);
 
-    /// <summary>Returns the first names of an interval. The cost does not depend on the names outside the page.</summary>
+    /// <summary>Returns the first names in an interval, up to about the given size, without scanning the other names.</summary>
     public SubscriptionPage GetPage(KeyInterval interval, int maxBytes)
     {
         var (names, page, bytes) = (_names, new List<byte[]>(), 0);

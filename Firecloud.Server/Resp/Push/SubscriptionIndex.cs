@@ -24,7 +24,9 @@ internal sealed class Subscription(ClientNotifications client, Principal user, b
     public bool HasEnded { get; set; }
 }
 
-/// <summary>An immutable set of subscriptions that one user has under one name.</summary>
+/// <summary>
+/// An immutable set of one user's subscriptions that are indexed under the same channel name or pattern prefix.
+/// </summary>
 internal sealed record UserSubscriptions(Principal User, ImmutableHashSet<Subscription> Subscriptions);
 
 /// <summary>

@@ -3,9 +3,9 @@ using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Push;
 
-/// <summary>The subscribers of one user to one key prefix.</summary>
+/// <summary>One user's subscribers that watch the same key prefix.</summary>
 /// <param name="prefix">The watched key prefix.</param>
-/// <param name="feed">The feed of the user.</param>
+/// <param name="feed">The queue that delivers watch events to this user's subscribers.</param>
 internal sealed class SubscriberGroup(string prefix, UserFeed feed)
 {
     private volatile IKeySubscriber[] _subscribers = [];

@@ -33,7 +33,7 @@ internal enum LuaStep
     /// <summary>The script has returned its response.</summary>
     Done = 5,
 
-    /// <summary>The script needs a feature of Redis that Firecloud lacks. The request contains the reason.</summary>
+    /// <summary>The script needs a Redis feature that Firecloud lacks. The script has yielded the error message.</summary>
     Unsupported = 6,
 }
 
@@ -42,17 +42,19 @@ internal sealed class LuaInterpreter : IDisposable
 {
     private const int MaxIdleBytes = 2 << 20;
 
-    // An instruction can take time proportional to the size of its operands, so the hook runs more often after large allocations.
+    // The maximum number of Lua instructions between calls of the debug hook that enforces the limits. The interval shrinks after
+    // large allocations, because an instruction can take time proportional to the size of its operands.
     private const int MaxHookInterval = 256;
     private const int BytesPerHookInterval = 4 << 20;
 
     // One instruction can take much longer than a time slice if a script has allocated a block of this size.
     private const int LargeObjectBytes = 128 << 10;
 
-    // Each refused allocation causes a full garbage collection, after which Lua tries again. The limit applies to one step.
+    // The maximum number of refused allocations per call of Resume. Each one makes Lua run a full garbage collection and retry.
     private const int MaxRefusedAllocations = 8;
 
-    // Lua resizes the hash part of a table in one step, whose time is quadratic if a script has chosen numeric keys that collide.
+    // Limits the hash part of a Lua table, because resizing it cannot be interrupted and takes quadratic time if a script has
+    // chosen numeric keys that collide.
     private const int MaxHashEntries = 1 << 15;
     private const int HashEntryBytes = 24;
 
@@ -60,11 +62,12 @@ internal sealed class LuaInterpreter : IDisposable
     private const int RunnerIndex = 2;
     private const int CompiledIndex = 3;
 
-    // This hook is native, so it may raise errors. It ends a script that the managed hook cannot suspend.
+    // Installs a debug hook that aborts a script which cannot yield. Unlike the managed hook, it may safely raise a Lua error.
     private const string StopHookSource = "debug.sethook(..., function() error('The script was stopped.', 0) end, '', 1)";
 
-    // Scripts have their own globals, so removing these is a second line of defense. The first string buffer of a state causes
-    // additional allocations, which would mislead IsOversizedHashPart.
+    // The last setup step. It removes unsafe globals as a second line of defense, since scripts already have their own globals.
+    // It also creates the Lua state's first string buffer, whose one-time allocations would otherwise mislead
+    // IsOversizedHashPart.
     private const string FinishSource = "io, os, package, require, dofile, loadfile, load, print = nil string.rep('x', 4096)";
 
     private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
@@ -80,7 +83,7 @@ internal sealed class LuaInterpreter : IDisposable
     private long _resumedAt;
     private int _hookInterval;
     private int _refusedAllocations;
-    private nuint _refusedSize; // The size of a refused block that Lua has not received since, or 0.
+    private nuint _refusedSize; // The size of the last refused allocation, or 0 if there is none or its retry succeeded.
     private int _pushedValues;
     private LuaType _previousAllocation;
     private bool _hasOversizedTable;
@@ -167,7 +170,7 @@ internal sealed class LuaInterpreter : IDisposable
             throw new ScriptStoppedException(
                 $"A table of the script needs more than {MaxHashEntries} keys outside its list part. Use a list or several tables."
             );
-        // The runner catches the errors of the script, so it can fail only for lack of memory or stack space.
+        // A Lua wrapper function catches all script errors, so any other status means that memory or stack space ran out.
         var step = status switch
         {
             _ when IsOutOfMemory => LuaStep.OutOfMemory,
@@ -180,8 +183,8 @@ internal sealed class LuaInterpreter : IDisposable
         return step == LuaStep.OutOfMemory ? throw CreateMemoryError(_settings) : step;
     }
 
-    /// <summary>Returns the arguments of the script's current request.</summary>
-    /// <exception cref="ScriptStoppedException">The arguments, which can repeat one string, exceed the memory limit.</exception>
+    /// <summary>Returns the arguments of the host call, such as redis.call, for which the script has yielded.</summary>
+    /// <exception cref="ScriptStoppedException">The total size of the arguments exceeds the memory limit.</exception>
     public byte[][] GetRequest()
     {
         const int ListIndex = 2;
@@ -199,7 +202,7 @@ internal sealed class LuaInterpreter : IDisposable
         return arguments;
     }
 
-    /// <summary>Sets the result of the script's current request.</summary>
+    /// <summary>Sets the return value of the host call, such as redis.call, for which the script has yielded.</summary>
     public void Respond(byte[] response)
     {
         _thread.SetTop(0);
@@ -240,7 +243,7 @@ internal sealed class LuaInterpreter : IDisposable
             $"The script needs more than {settings.MaxMemoryBytes} bytes of memory (firecloud.resp.scripts.max-memory). Process less data in each script."
         );
 
-    // Each library receives the table that the libraries share, and the value of cjson.null.
+    // Loads an embedded Lua library, and passes it two arguments: a table shared by all libraries, and cjson.null.
     private void LoadLibrary(string name)
     {
         using var stream = typeof(LuaInterpreter).Assembly.GetManifestResourceStream($"lua/{name}.lua")!;
@@ -342,7 +345,7 @@ internal sealed class LuaInterpreter : IDisposable
             _thread.SetHook(_hook, LuaHookMask.Count, _hookInterval = instructions);
     }
 
-    // Inside a hook, a yield only marks the thread as suspended and returns normally.
+    // Yielding from this managed callback is safe, because inside a hook, lua_yield returns normally instead of calling longjmp.
     private void OnHook(nint state, nint activation)
     {
         _instructions += _hookInterval;

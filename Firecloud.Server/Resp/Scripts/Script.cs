@@ -7,18 +7,21 @@ namespace Firecloud.Server.Resp.Scripts;
 /// <summary>A script of a client, translated from Lua 5.1 to Lua 5.4. See docs/internals/lua.md.</summary>
 internal sealed partial class Script
 {
-    /// <summary>The maximum length of a script, in bytes. The compiler cannot be interrupted.</summary>
+    /// <summary>
+    /// The maximum length of a script, in bytes. The limit is needed because compilation cannot be interrupted.
+    /// </summary>
     public const int MaxBytes = 64 * 1024;
 
-    // The compiler's time grows with the square of the number of jumps in one expression or block.
+    // Branches are limited, because Lua's compilation time is quadratic in the number of jumps in one expression or block.
     private const int MaxBranches = 2048;
 
-    // The compiler compares each name with the local variables of all enclosing functions.
+    // Local variables are limited, because the Lua compiler compares each name with the locals of all enclosing functions.
     private const int MaxLocals = 2048;
 
-    // The runner passes the globals, the operand that formats numbers in concatenations, and a table for the line of the latest
-    // return statement (see base.lua). A local _ENV keeps a script from replacing the globals of its later runs. The semicolon
-    // keeps a script from continuing the statement, in which the local _ENV is not yet in scope.
+    // Prepended to every script to receive three arguments: the globals, a helper that formats numbers in concatenations, and a
+    // table that records the line of the latest return statement (see base.lua). _ENV is local, so that a script cannot replace
+    // the globals of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is
+    // not yet in scope.
     private const string Prologue = "local _ENV, __join, __returned = ...; ";
 
     private Script(string hash, byte[] source, bool isReadOnly) => (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
@@ -32,7 +35,9 @@ internal sealed partial class Script
     /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
     public bool IsReadOnly { get; }
 
-    /// <summary>Gets a value indicating whether the script may use the result of PUBLISH, which costs a round trip.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the script may use the receiver count that PUBLISH returns. Counting costs a round trip.
+    /// </summary>
     public bool MayUseReceiverCount { get; private init; }
 
     /// <summary>Gets or sets a value indicating whether any run of the script has used a key that it did not declare.</summary>
@@ -65,7 +70,8 @@ internal sealed partial class Script
             .Replace(body, token =>
             {
                 branches += token.ValueSpan is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
-                // A list of new names starts at a keyword, continues after each comma, and has ended at "=", ")" or "in".
+                // Count the declared variables. A declaration is a comma-separated list of names that starts at "local",
+                // "function" or "for", and ends at "=", ")" or "in".
                 var gap = body.AsSpan(previousEnd..token.Index);
                 var startsList = token.ValueSpan is "local" or "function" or "for";
                 isDeclaring = startsList || (isDeclaring && token.ValueSpan is not "in" && !gap.ContainsAny('=', ')'));

@@ -101,7 +101,7 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
         interpreter.Dispose();
     }
 
-    /// <summary>Charges the user for a step of a script, and returns its duration.</summary>
+    /// <summary>Charges the user for the processor time of one script execution step, and returns that time.</summary>
     /// <param name="startedAt">The <see cref="Stopwatch"/> timestamp of the start of the step.</param>
     public TimeSpan Charge(long startedAt)
     {
@@ -115,7 +115,7 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
     /// Returns an awaitable that resumes the script on the work queue if the user's time slice is used up, or if an expensive
     /// step must move to the queue's thread. Returns null if the script may continue immediately.
     /// </summary>
-    /// <param name="flow">The flow of the script's connection.</param>
+    /// <param name="flow">The fair-queuing identity of the script's connection.</param>
     /// <param name="isExpensive">True if the next step can take so long that it must run on the queue's thread.</param>
     public FairWorkQueue.Turn? TakeTurnIfDue(Flow flow, bool isExpensive)
     {

@@ -50,7 +50,7 @@ internal sealed class SocketWriter(Socket socket) : PipeWriter
     /// <inheritdoc/>
     public override ValueTask<FlushResult> FlushAsync(CancellationToken cancellationToken = default)
     {
-        // The flush takes over the buffers, because the caller may stop waiting for it.
+        // Transfer ownership of the buffers to the send task, which keeps running even if the caller stops waiting for it.
         if (_fullBuffers is not { } buffers)
             return SendAsync(TakeBuffer(), cancellationToken);
         _fullBuffers = null;

@@ -2,11 +2,14 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Wire;
 
-/// <summary>Writes collections to a Redis client. Several elements are streamed, so they must end the response.</summary>
+/// <summary>
+/// Writes collections to a Redis client. Multi-element results are streamed, so they must be the last part of a response.
+/// </summary>
 internal static class CollectionResponses
 {
     /// <summary>
-    /// Writes a stored value without streaming it. A hash or a sorted set is a map, and a tree is its type and its count.
+    /// Writes a stored value without streaming it. Hashes and sorted sets are written as RESP maps. For a collection stored as a
+    /// B-tree, only the type and the element count are written.
     /// </summary>
     public static void WriteValue(RespWriter writer, ReadOnlySpan<byte> value, ValueKind kind)
     {
@@ -75,7 +78,7 @@ internal static class CollectionResponses
     /// <summary>Writes elements as an array.</summary>
     /// <param name="writer">The writer for the client's connection.</param>
     /// <param name="members">The elements, in the order of the response.</param>
-    /// <param name="type">The type as which to show them. In a hash or a sorted set, a value or score follows each name.</param>
+    /// <param name="type">The collection type. For a hash or a sorted set, a value or score follows each name.</param>
     /// <param name="asPairs">True if each name and its value or score form an array. By default, they do so in RESP3.</param>
     public static void WriteArray(RespWriter writer, ArraySegment<CollectionMember> members, ValueKind type, bool? asPairs = null)
     {

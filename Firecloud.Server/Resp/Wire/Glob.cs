@@ -6,7 +6,7 @@ namespace Firecloud.Server.Resp.Wire;
 /// </summary>
 internal static class Glob
 {
-    /// <summary>The maximum length of a pattern from its first asterisk or set, in bytes.</summary>
+    /// <summary>The maximum length of a pattern in bytes, measured from its first * or [.</summary>
     public const int MaxWildcardBytes = 512;
 
     /// <summary>Returns an error if a single match against the pattern could take too long, and null otherwise.</summary>

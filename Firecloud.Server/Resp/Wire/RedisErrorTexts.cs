@@ -4,8 +4,8 @@ using System.Text.RegularExpressions;
 namespace Firecloud.Server.Resp.Wire;
 
 /// <summary>
-/// Lists the errors that Redis raises for the same input as Firecloud, for the commands that can be part of a transaction or a
-/// script. A handler must never use one of these texts for a cause that only Firecloud has.
+/// Lists the errors that both Redis and Firecloud return for the same input, covering the commands allowed in transactions and
+/// scripts. A handler must never use one of these texts for a Firecloud-specific failure.
 /// </summary>
 internal static partial class RedisErrorTexts
 {

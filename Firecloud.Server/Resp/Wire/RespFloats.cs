@@ -36,7 +36,9 @@ internal static partial class RespFloats
             ? UnsupportedScore
             : redisError;
 
-    /// <summary>Returns true if Redis may accept a bound of a score range that Firecloud rejects.</summary>
+    /// <summary>
+    /// Gets the error for a score range bound that Firecloud rejects but Redis may accept. Returns false for other bounds.
+    /// </summary>
     public static bool TryGetBoundError(ReadOnlySpan<byte> bound, out string error)
     {
         var number = bound is [(byte)'(', .. var rest] ? rest : bound;

@@ -23,7 +23,7 @@ internal enum ParseStatus
 }
 
 /// <summary>Returns the error for a command that is too large for its kind, or null if the command may be received.</summary>
-/// <param name="name">The command name, which is empty if the name itself is being announced.</param>
+/// <param name="name">The command name, which is empty if only its length header has been read.</param>
 /// <param name="argumentCount">The announced number of arguments, including the name.</param>
 /// <param name="argumentBytes">The announced length of the next argument, in bytes.</param>
 internal delegate string? SizeRule(ReadOnlySpan<byte> name, int argumentCount, int argumentBytes);
@@ -97,7 +97,8 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     /// <param name="reason">The error that <see cref="Rejection"/> reports when the command has ended.</param>
     public void DiscardCommand(string reason)
     {
-        // The leading arguments identify the command in the audit log. Long ones are dropped, because they are no longer charged.
+        // Keep the leading arguments to identify the command in the audit log. Keep only short ones, because they no longer count
+        // toward the client's memory limit.
         byte[][] kept = [.. _arguments.Take(Math.Min(_parsedCount, MaxKeptArguments)).TakeWhile(a => a.Length <= MaxKeptBytes)];
         (_discardReason, _arguments) = (
             reason,

@@ -17,7 +17,7 @@ internal delegate void ResponseWriter(RespWriter writer);
 /// <param name="output">The buffer that receives the encoded responses.</param>
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
-    /// <summary>The number of written bytes from which the connection flushes its output.</summary>
+    /// <summary>The connection flushes its output once this many bytes have been written.</summary>
     public const int FlushThresholdBytes = 64 * 1024;
 
     private const int MaxHeaderLength = 24; // The maximum length of a type and length header, in bytes.
@@ -143,7 +143,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         while (HasPending && BytesWritten < maxBytes)
             _pending.Write(_pending.Next++);
         if (!HasPending)
-            _pending = default; // The delegate would keep the values alive.
+            _pending = default; // Drop the delegate, so that the values that it has captured can be collected.
     }
 
     /// <summary>Writes text as a UTF-8 bulk string.</summary>
