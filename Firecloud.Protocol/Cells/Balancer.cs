@@ -150,9 +150,9 @@ internal static class Balancer
         )
             notes.Add($"{move.Value} shards are moving from cell {move.Key.Item1} to cell {move.Key.Item2}.");
         var ready = new HashSet<int>();
-        foreach (var (cell, _) in ShardBalance.GetSurpluses(map).Where(cell => cell.Value != 0 && !map.IsMoving(cell.Key)))
+        foreach (var (cell, surplus) in ShardBalance.GetSurpluses(map).Where(cell => cell.Value != 0 && !map.IsMoving(cell.Key)))
         {
-            if (FindMoveObstacle(survey, history, map.FindCell(cell)!) is { } obstacle)
+            if (FindMoveObstacle(survey, history, map.FindCell(cell)!, isTarget: surplus < 0) is { } obstacle)
                 notes.Add(obstacle);
             else
                 ready.Add(cell);
@@ -180,7 +180,7 @@ internal static class Balancer
         );
     }
 
-    private static string? FindMoveObstacle(BalancerSurvey survey, BalancerHistory history, Cell cell)
+    private static string? FindMoveObstacle(BalancerSurvey survey, BalancerHistory history, Cell cell, bool isTarget)
     {
         var statuses = survey.GetStatuses(cell.Id);
         // A new cell has no statuses until it has bootstrapped, because its members have no cluster map that identifies them as
@@ -195,6 +195,10 @@ internal static class Balancer
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
             return $"Cell {cell.Id} cannot send or receive shards until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";
+        // A replica stops voting while it erases its old copy of a shard that has returned. If a shard returned before the
+        // members had erased it, the whole cell would be unavailable.
+        if (isTarget && statuses.FirstOrDefault(status => Backlog.RecordsToErase.GetAmount(status) > 0) is { } erasing)
+            return $"Cell {cell.Id} cannot receive shards until {erasing.Address} has erased the shards of an earlier move.";
         // Wait until the cell's members report the same shard count as the cluster map. A plan that is based on an outdated map
         // would move the wrong number of shards.
         var shards = survey.Map.GetShards(cell.Id).Count();

@@ -20,6 +20,18 @@ internal sealed record Backlog(
     string Remedy
 )
 {
+    /// <summary>Gets the backlog of records whose shards have moved to another cell.</summary>
+    public static Backlog RecordsToErase { get; } =
+        new(
+            "recordsToErase",
+            "records to erase",
+            "firecloud.records.to_erase",
+            "{record}",
+            100_000,
+            "The number of records of moved shards that this node still has to erase.",
+            "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
+        );
+
     /// <summary>Gets all kinds of backlog.</summary>
     public static IReadOnlyList<Backlog> All { get; } =
     [
@@ -59,15 +71,7 @@ internal sealed record Backlog(
             "The number of idle commit slots that this node has found but not yet deleted.",
             "Let running backups finish, restore unavailable cells, and reuse .NET clients for many transactions."
         ),
-        new(
-            "recordsToErase",
-            "records to erase",
-            "firecloud.records.to_erase",
-            "{record}",
-            100_000,
-            "The number of records of moved shards that this node still has to erase.",
-            "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
-        ),
+        RecordsToErase,
         new(
             "garbagePages",
             "garbage pages",

@@ -146,6 +146,24 @@ public sealed class BalancerTests
     }
 
     [Fact]
+    public void Cell_that_is_erasing_moved_shards_can_send_shards_but_cannot_receive_any()
+    {
+        _map = CreateMap(cells: 2);
+        List<string> erasing = ["c0:1", "c1:3"];
+        var backlog = new Dictionary<string, long> { [Backlog.RecordsToErase.Counter] = 1 };
+        _change = status => erasing.Contains(status.Address) ? status with { Counters = backlog } : status;
+
+        var plan = Plan();
+
+        Assert.Empty(plan.Actions);
+        Assert.Contains("Cell 1 cannot receive shards until c1:3 has erased", plan.Decision);
+
+        erasing.Remove("c1:3");
+
+        Assert.Equal(1, ((CellRequest)Plan().Actions.Single().Command).Cell);
+    }
+
+    [Fact]
     public void Refused_command_is_reported_and_repeated_after_the_move_interval()
     {
         _map = CreateMap(cells: 2);
