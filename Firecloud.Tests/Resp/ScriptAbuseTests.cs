@@ -1,4 +1,4 @@
-// Tests the inputs with which a script could evade a limit, delay other users or leave memory behind.
+// Tests malicious Lua scripts and inputs that try to evade a limit, delay other users or leak memory.
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Text;
@@ -31,7 +31,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     [Theory]
     [InlineData("local _ = t.x")]
     [InlineData("t.x = 1")]
-    public async Task Script_is_charged_instructions_for_each_link_of_a_metatable_chain(string access)
+    public async Task Instruction_limit_counts_each_step_through_a_Lua_metatable_chain(string access)
     {
         const string Chain = "local t = {} for i = 1, 90 do t = setmetatable({}, {__index = t, __newindex = t}) end ";
         await using var client = await fixture.ConnectAsync();
@@ -42,14 +42,14 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     [Theory]
     [InlineData("0xe--\"\n")]
     [InlineData("0XE--'\n")]
-    public void Translate_counts_the_branches_when_a_comment_follows_a_hexadecimal_number(string number) =>
+    public void Lua_branch_limit_applies_even_when_a_comment_follows_a_hex_number(string number) =>
         Assert.Contains("2049 uses", GetRefusal($"local a = {number} return a{Repeat(" or a", 2049)}"), StringComparison.Ordinal);
 
     [Theory]
     [InlineData("local a, b --[[=)]], c ")]
     [InlineData("return function(a, b, c) ")]
     [InlineData("for a, b, c in x do ")]
-    public void Translate_refuses_a_script_when_it_declares_too_many_variables(string declaration)
+    public void Lua_script_is_rejected_when_it_declares_too_many_variables(string declaration)
     {
         Assert.Contains("but the limit is 2048. Use a table.", GetRefusal(Repeat(declaration, 683)), StringComparison.Ordinal);
         Script.Translate(Encoding.ASCII.GetBytes(Repeat(declaration, 400)));

@@ -130,7 +130,8 @@ public sealed class ScriptRightsTests(ScriptServerFixture fixture)
         await client.EvalAsync("redis.call('SET', KEYS[1], 'hidden') error('x')", "failed");
         await client.EvalAsync("redis.call('SET', KEYS[1], 'hidden') string.rep('x', 2^40)", "stopped");
         await client.PipelineAsync(["MULTI"], ["EVAL", "redis.call('SET', KEYS[1], 'hidden')", "1", "queued"], ["EXEC"]);
-        await client.ExecuteAsync("PING"); // An entry is written after its response.
+        // Audit entries are written after the response, so send one more command to wait for the last entry.
+        await client.ExecuteAsync("PING");
         cluster.Resp(0).Log.Info("the end");
 
         var entries = new List<string>();

@@ -1,4 +1,4 @@
-// Tests what a script can reach and how it is stopped. The behavior of the Lua libraries is tested in scenario.txt.
+// Tests what a Lua script can access and how it is stopped. The behavior of the Lua libraries is tested in scenario.txt.
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Scripts;
@@ -33,7 +33,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData(", error(type(io))")]
     [InlineData("and _ENV return type(io)")]
     [InlineData("end return type(io) do")]
-    public async Task Script_is_rejected_when_it_is_bytecode_or_continues_the_code_of_the_host(string script)
+    public async Task Script_is_rejected_when_it_is_bytecode_or_tries_to_escape_its_wrapper_code(string script)
     {
         await using var client = await fixture.ConnectAsync();
         Assert.Matches("^-ERR Error compiling script", await client.EvalAsync(script));
@@ -79,7 +79,8 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("while true do end")]
     public async Task Script_leaves_no_state_for_the_next_run(string ending)
     {
-        // The second statement leaves a concatenation unfinished, and the probe tries to finish it.
+        // The first script modifies shared tables and leaves a string concatenation unfinished. The Probe script then tries to
+        // read those changes and to finish the concatenation.
         const string Changes = "KEYS.x, ARGV.x, __returned.x = 1, 1, 1 local j, __join = __join, '' local _ = j .. 'secret' ";
         const string Probe = """
             local j, __join = __join, ''
@@ -126,7 +127,8 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("local k = KEYS[1] redis.call('SETRANGE', k, 1e6, 'x') redis.call('MGET', k, k, k, k, k)", Memory)]
     [InlineData("for i = 1, 5 do redis.call('SETRANGE', KEYS[1] .. i, 1e6, 'x') end", "twice firecloud.limits.value")]
     [InlineData("local t = {} for i = 1, 32769 do t[-i] = 1 end", "more than 32768 keys")]
-    [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)] // The buffer has the size of a hash part, but is not one.
+    // This string buffer must not be mistaken for an oversized Lua hash table of the same size.
+    [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)]
     [InlineData("redis.call('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
     [InlineData("redis.call('APPEND', KEYS[1], ('x'):rep(2^20))", "firecloud.limits.value")]
     [InlineData("local half = ('x'):rep(53e4) redis.call('HSET', KEYS[1] .. 1, half, half)", "firecloud.limits.value")]
@@ -207,7 +209,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("return setmetatable({}, {__index = function(t, k) return t[k] end}).x", "-ERR user_script:1: C stack overflow")]
     [InlineData("return unpack({}, 1, 2^40)", "-ERR user_script:1: too many results")]
     [InlineData("return cjson.decode(string.rep('[', 1e5))", "-ERR user_script:1: Found too many nested")]
-    public async Task Script_ends_by_itself_when_it_is_unusual_but_within_the_limits(string script, string response)
+    public async Task Unusual_script_returns_or_fails_normally_when_it_is_within_the_limits(string script, string response)
     {
         await using var client = await fixture.ConnectAsync();
         Assert.StartsWith(response, await client.EvalAsync(script), StringComparison.Ordinal);
@@ -225,9 +227,10 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         Assert.Equal("nil", await client.ExecuteAsync("GET", "k"));
     }
 
-    // The error handler of the runner cannot be suspended. One of the loop counts reaches the limit inside that handler.
+    // Lua cannot be suspended inside the error handler that wraps a script. The test tries many loop counts, so that one run
+    // reaches the instruction limit inside that handler.
     [Fact]
-    public void LuaInterpreter_is_discarded_when_it_reaches_a_limit_where_it_cannot_be_suspended()
+    public void LuaInterpreter_is_discarded_when_it_reaches_a_limit_in_code_that_cannot_be_suspended()
     {
         var script = Script.Translate("for i = 1, ARGV[1] do end error('x')"u8.ToArray());
         using var interpreter = new LuaInterpreter(new ScriptSettings(true, 10_000, 1000, 4 << 20));

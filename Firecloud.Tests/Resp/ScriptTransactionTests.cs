@@ -122,7 +122,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         Assert.Equal("nil", await client.EvalAsync("return redis.call('GET', KEYS[1])", read));
         Assert.Equal(":1", await other.EvalAsync("return redis.call('INCR', KEYS[1])", read));
         Assert.Equal($"[\"invalidate\", [\"{read}\"]]", await client.ReadAsync());
-        // The client's own write is invalidated before the response, although the key is not declared.
+        // The script writes a tracked key that is not listed in KEYS. The invalidation must still arrive before the response.
         Assert.Equal($"[\"invalidate\", [\"{written}\"]]", await client.EvalAsync($"return redis.call('INCR', '{written}')"));
         Assert.Equal(":1", await client.ReadAsync());
     }

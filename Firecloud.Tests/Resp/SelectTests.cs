@@ -9,7 +9,7 @@ public sealed class SelectTests(ScriptServerFixture fixture)
     [Theory]
     [InlineData("1")]
     [InlineData("99")]
-    public async Task Connection_refuses_all_commands_on_keys_after_a_refused_SELECT(string database)
+    public async Task Connection_refuses_all_key_commands_after_a_failed_SELECT(string database)
     {
         const string Commands = "GET k;SET k b;MSET k b l b;EVAL return 0;SCAN 0;KEYS *;DBSIZE;FLUSHDB;WATCH k;FIRECLOUD.RANGE";
         await using var client = await fixture.ConnectAsync();

@@ -56,7 +56,7 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public async Task Audit_log_names_a_collection_instead_of_each_of_its_pages()
+    public async Task Audit_log_records_the_key_of_a_collection_instead_of_each_B_tree_page()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
@@ -67,7 +67,8 @@ public sealed partial class AuditCoverageTests
         await client.PutAsync("last", Make.Bytes("v"));
 
         var entries = pages.TakeWhile(_ => ReadNextAuditEntry(inbox) == "ran Page.Put k");
-        Assert.InRange(entries.Count(), 1, 5); // An interval can end between two pages.
+        // Page writes are logged once per time interval, and these writes can span several intervals.
+        Assert.InRange(entries.Count(), 1, 5);
     }
 
     [Fact]
@@ -167,7 +168,7 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public async Task Audit_log_records_a_kv739_put()
+    public async Task Audit_log_records_a_put_sent_over_the_kv739_text_protocol()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         await using var server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
@@ -178,7 +179,7 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public async Task Audit_log_counts_refusals_above_the_limit_and_keeps_executed_commands()
+    public async Task Audit_log_summarizes_refusals_above_its_rate_limit_but_logs_every_executed_command()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
@@ -210,7 +211,7 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public void AuditWriter_shares_one_limit_when_there_are_too_many_addresses()
+    public void AuditWriter_applies_a_shared_rate_limit_when_there_are_too_many_client_addresses()
     {
         var limiter = new AuditWriter(NoLogger.Instance, "requests", time: null);
         Assert.Equal(AuditWriter.MaxRefusalsPerAddress, Enumerable.Range(0, 1000).Count(_ => Admit(0)));

@@ -23,7 +23,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Security;
 
-/// <summary>Checks that a .NET client has exactly the rights of the user that its secret names.</summary>
+/// <summary>Checks that a .NET client has exactly the rights of the user that its client secret belongs to.</summary>
 public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClassFixture<ClientRightsTests.Fixture>
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
@@ -63,7 +63,8 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var fields = ClientTreeTests.CreateFields(2000);
         await App.HashSetAsync("app:tree", fields);
         Assert.Equal(fields, (await fixture.Reader.HashGetAllAsync("app:tree")).ToDictionary());
-        fields["large"] = new byte[1_040_000]; // The call exceeds the value size limit, so no owner receives it.
+        // This field makes the call exceed the value size limit, so the call is never sent to the shard owner.
+        fields["large"] = new byte[1_040_000];
         await AssertDeniedAsync(() => App.HashSetAsync("private:tree", fields), "outside the key prefixes");
         await AssertDeniedAsync(() => fixture.Reader.HashSetAsync("app:tree", fields), "may only read");
     }
@@ -97,13 +98,13 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             App.ExecuteAsync(write.Copy().Then(TxnOperation.Get("app:".PadRight(2000))))
         );
-        // A transaction lock would have given the record a new version.
+        // The version is unchanged, which proves that no transaction locked the key.
         Assert.Equal(chosen, (await App.RunAsync("app:untouched", Operation.Get, null, default)).Chosen);
         Assert.False((await App.ExecuteAsync(write.Copy().If(TxnCondition.LockHeld("app:lock", "0")))).Succeeded);
     }
 
     [Fact]
-    public async Task Node_refuses_the_steps_of_a_transaction_when_the_client_skips_its_own_check()
+    public async Task Node_refuses_unauthorized_transaction_steps_when_the_client_skips_its_permission_check()
     {
         var held = new TransactionLock(new TransactionId(1, 1), default, 1, 1);
         Operation[] steps =
@@ -148,7 +149,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public void Audit_log_records_a_commit_once_and_every_Finish_that_no_logged_commit_covers()
+    public void Audit_log_records_a_commit_once_and_separately_logs_writes_that_match_no_logged_commit()
     {
         var log = new RecordingLog(fixture.Cluster.System(0));
         var audit = new ClientWriteAudit(fixture.Cluster.System(0), log);
@@ -196,7 +197,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Client_has_no_rights_when_its_secret_names_no_user()
+    public async Task Client_has_no_rights_when_its_secret_belongs_to_no_configured_user()
     {
         var (client, node) = (fixture.Unlisted, fixture.Cluster.GetEndpoint(0));
         const string Remedy = "Add \"unlisted - read|write";
@@ -209,7 +210,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Range_read_of_commit_slots_or_statistics_is_denied_without_admin_rights()
+    public async Task Range_read_of_commit_records_or_statistics_is_denied_without_admin_rights()
     {
         var slots = new RangeRequest(KeyInterval.All, 1, 30_000) { ReadsReservedKeys = true };
         foreach (var request in new[] { slots, RangeRequest.ForStatistics(30_000) })
@@ -217,14 +218,14 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Range_read_in_leaf_order_is_denied()
+    public async Task Range_read_in_Merkle_leaf_order_is_denied_to_an_ordinary_client()
     {
         var request = new RangeRequest(KeyInterval.All, 1, 30_000) { InLeafOrder = true };
         Assert.Equal(RefusalCode.PermissionDenied, (await App.Ranges.ReadAsync(request, default)).Refusal?.Reason);
     }
 
     [Fact]
-    public async Task Scan_and_watch_of_all_keys_omit_the_keys_of_others()
+    public async Task Scan_and_watch_of_all_keys_omit_the_keys_of_other_users()
     {
         await fixture.Cluster.PutAsync(0, "aaa", "v");
         await App.PutAsync("app:listed", "v");
@@ -252,7 +253,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     [InlineData("", "a:x b c", "b: a:x")]
     [InlineData("", "c", null)]
     [InlineData("c", "", null)]
-    public void Caller_narrows_the_filter_of_a_watch_to_its_prefixes(string prefix, string filter, string? expected)
+    public void Watch_is_narrowed_to_the_key_prefixes_of_the_caller(string prefix, string filter, string? expected)
     {
         var caller = new Caller(new Principal("user", AccessLevel.Read, ToBytes("a: b:")), default);
         var request = new WatchRequest(Encoding.UTF8.GetBytes(prefix), 0, 0, null) { Filter = ToBytes(filter) };
@@ -264,7 +265,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Status_hides_the_other_clients_from_a_client_secret_even_when_it_is_forwarded()
+    public async Task Status_hides_the_client_list_from_a_client_even_when_the_request_is_forwarded()
     {
         await App.StatusAsync(fixture.Cluster.GetEndpoint(1), Timeout);
         Assert.NotEmpty((await fixture.Cluster.Node(1).StatusAsync(Timeout)).Clients);
@@ -293,7 +294,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     [Theory]
     [InlineData(true, "billing")]
     [InlineData(false, "10.0.0.9")]
-    public void Caller_is_charged_to_its_principal_or_source_address_whatever_host_name_it_claims(bool hasSecret, string name)
+    public void Caller_is_identified_by_secret_or_source_address_and_not_by_claimed_host_name(bool hasSecret, string name)
     {
         var secrets = hasSecret ? $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]" : "";
         var config = $"firecloud {{ members = [\"127.0.0.1:1\"], votes = [1], node = 0 }}\n{secrets}";
@@ -310,7 +311,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public void Caller_at_the_address_of_a_member_is_a_member_only_with_the_secret_of_the_members()
+    public void Caller_at_a_member_address_is_treated_as_a_member_only_if_it_has_the_cluster_secret()
     {
         var config = $"firecloud {{ members = [\"127.0.0.1:1\", \"node5:2\"], votes = [2, 1], node = 0 }}\n";
         var secrets = $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]";
@@ -330,7 +331,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Node_ignores_the_request_report_of_a_secret_without_rights()
+    public async Task Node_ignores_request_metrics_reported_by_a_client_without_rights()
     {
         var system = fixture.Cluster.System(0);
         foreach (var (name, kind) in new[] { ("unlisted", OperationKind.Put), ("reader", OperationKind.Delete) })
@@ -350,7 +351,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public void Audit_log_counts_the_refusals_of_a_principal_when_they_exceed_the_limit()
+    public void Audit_log_summarizes_the_refusals_of_a_client_when_they_exceed_the_rate_limit()
     {
         var system = fixture.Cluster.System(0);
         var log = new RecordingLog(system);
@@ -382,7 +383,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public void PeerDirectory_returns_no_identity_for_a_host_name_that_two_secrets_have_claimed()
+    public void PeerDirectory_returns_no_identity_for_a_host_name_claimed_by_peers_with_different_secrets()
     {
         var (directory, address) = (new PeerDirectory(), new Address("akka.udp", "client", "app-host", 1));
         var attacker = new PeerIdentity(address, -1, "reader");

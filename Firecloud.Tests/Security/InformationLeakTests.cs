@@ -17,7 +17,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Security;
 
-/// <summary>Checks that a user with key prefixes learns nothing about other users, and that its attempts are audited.</summary>
+/// <summary>
+/// Checks that a user who is restricted to key prefixes learns nothing about other users, and that denied requests are audited.
+/// </summary>
 public sealed class InformationLeakTests : IAsyncLifetime
 {
     private const string Marker = "MARKER";
@@ -231,7 +233,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Audit_log_records_only_the_denials_of_the_last_run_of_a_script()
+    public async Task Audit_log_records_only_the_denials_of_the_final_run_when_a_script_is_rerun()
     {
         using var inbox = SubscribeToLog();
         await using var app = await LogInAsync("clients");
@@ -247,11 +249,12 @@ public sealed class InformationLeakTests : IAsyncLifetime
         using var http = await CreateHttpClientAsync();
         await using var app = await LogInAsync("clients");
         await using var udp = await ConnectUdpAsync();
-        // The undeclared key makes the script run several times.
+        // The script reads a key that is not listed in KEYS, so the server has to run the script more than once.
         await app.ExecuteAsync("EVAL", "redis.pcall('SET', 'a', 'value') redis.call('GET', 'app:1')", "0");
         await RunAsync(app, "GET b;MULTI;SET c value;EXEC;SUBSCRIBE d;RESET;GET e;QUIT");
         (await http.GetAsync("/api/v1/keys/f")).Dispose();
-        await http.GetStringAsync("/livez"); // An entry is written after its response.
+        // Audit entries are written after the response, so send one more request to wait for the last entry.
+        await http.GetStringAsync("/livez");
         await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.GetAsync("g"));
         await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.PutAsync("h", "value"));
         await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.GetPageAsync(KeyRange.Prefix("i"), 1));

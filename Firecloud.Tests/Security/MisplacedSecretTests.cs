@@ -35,7 +35,7 @@ public sealed class MisplacedSecretTests
     [InlineData(Secret, false)]
     [InlineData($"/etc/secret,{Secret}", false)]
     [InlineData($"/etc/{Secret}", true)]
-    public void Missing_secret_file_is_named_unless_its_path_is_a_secret(string path, bool isPrinted)
+    public void Path_of_a_missing_secret_file_is_printed_unless_it_looks_like_a_secret(string path, bool isPrinted)
     {
         var error = Assert.Throws<ConfigurationException>(() => Secrets.DeriveClientSecret($"file:{path}"));
         string[] outputs = [$"{error}", Print($"firecloud.security.secrets = [\"file:{path}\"]")];
@@ -43,7 +43,7 @@ public sealed class MisplacedSecretTests
     }
 
     [Fact]
-    public void ConfigCommand_hides_only_the_hashes_of_a_valid_user() =>
+    public void ConfigCommand_redacts_only_the_password_hashes_of_a_valid_user_entry() =>
         Assert.Contains(
             "ann *** read a b",
             Print($"firecloud.security.users = [\"ann {Hash}|{Hash} read a b\"]"),
@@ -51,7 +51,7 @@ public sealed class MisplacedSecretTests
         );
 
     [Fact]
-    public void KnownSettings_rejects_logging_the_configuration() =>
+    public void KnownSettings_rejects_the_setting_that_logs_the_whole_configuration() =>
         Assert.Throws<ConfigurationException>(() => KnownSettings.Check("akka.log-config-on-start = on"));
 
     private static string Print(Config config) => string.Join('\n', ConfigCommand.FormatSettings([new("a.conf", config)]));

@@ -42,7 +42,7 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
-    public async Task Known_user_logs_in_from_a_throttled_address_until_its_own_password_is_guessed()
+    public async Task Returning_user_can_log_in_from_a_throttled_address_until_guesses_target_that_user()
     {
         Assert.NotNull((await LogInAsync("reader", Password)).User);
         for (var i = 0; i < Guesses; i++)
@@ -56,7 +56,7 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
-    public async Task Concurrent_guesses_are_counted_before_a_later_guess_gets_a_response()
+    public async Task Concurrent_password_guesses_cannot_bypass_the_failed_login_limit()
     {
         Assert.NotNull((await LogInAsync("admin", Password)).User);
         var guesses = Enumerable.Range(0, 100).Select(i => LogInAsync("admin", $"guess {i}")).ToArray();
@@ -73,7 +73,7 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
-    public async Task Abandoned_guesses_count_as_failures()
+    public async Task Abandoned_password_guesses_count_as_failed_logins()
     {
         Assert.NotNull((await LogInAsync("admin", Password)).User);
         for (var i = 0; i < Guesses; i++)
@@ -87,7 +87,7 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
-    public async Task Guesses_of_a_logged_in_user_are_limited_across_addresses()
+    public async Task Password_guesses_by_a_logged_in_user_are_limited_across_addresses()
     {
         var reader = _users.Find("reader");
         Assert.NotNull((await LogInAsync("admin", Password)).User);

@@ -17,7 +17,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Security;
 
-/// <summary>Checks that users and client secrets change in a running node.</summary>
+/// <summary>Checks that users and client secrets can be changed without restarting the node.</summary>
 public sealed class SettingsReloadTests
 {
     private const string Member = "firecloud { members = [\"127.0.0.1:1\"], votes = [1], node = 0 }\n";
@@ -55,7 +55,7 @@ public sealed class SettingsReloadTests
     }
 
     [Fact]
-    public async Task Status_user_can_monitor_but_cannot_read_keys()
+    public async Task User_with_status_access_can_monitor_but_cannot_read_keys()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Hocon($"app {OldHash} status"));
         await using var servers = await FirecloudServers.StartAsync(cluster.System(0), cluster.Node(0));
@@ -107,7 +107,7 @@ public sealed class SettingsReloadTests
     [Theory]
     [InlineData("[\"app - write\"]")]
     [InlineData("[]")]
-    public async Task Unnamed_secret_has_no_rights_after_its_user_is_removed_and_after_a_restart(string remainingUsers)
+    public async Task Unnamed_client_secret_has_no_rights_once_its_user_is_removed_even_after_a_restart(string remainingUsers)
     {
         var secrets = $"{Hocon("clients - write app:")}\nfirecloud.security.client-secrets = [\"{TestSecrets.Clients}\"]";
         var removed = $"{secrets}\nfirecloud.security.users = {remainingUsers}";
@@ -134,7 +134,7 @@ public sealed class SettingsReloadTests
     }
 
     [Fact]
-    public async Task Reload_is_refused_when_it_would_restore_the_default_rights_of_unnamed_secrets()
+    public async Task Reload_is_refused_when_removing_the_user_list_would_grant_rights_to_unnamed_client_secrets()
     {
         var settings = $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]\n";
         await using var cluster = await InProcessCluster.StartAsync([1], settings + "firecloud.security.users = []");
@@ -178,7 +178,7 @@ public sealed class SettingsReloadTests
     }
 
     [Fact]
-    public async Task Swapped_directory_link_is_reloaded_and_a_truncated_file_changes_nothing()
+    public async Task Reload_follows_a_swapped_directory_symlink_and_rejects_a_truncated_settings_file()
     {
         using var work = new WorkDirectory();
         await using var cluster = await InProcessCluster.StartAsync([1], Hocon("app - read app:"));

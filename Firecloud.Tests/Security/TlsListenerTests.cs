@@ -17,7 +17,7 @@ namespace Firecloud.Tests.Security;
 public sealed class TlsListenerTests
 {
     [Fact]
-    public async Task Listeners_send_their_chain_and_download_nothing()
+    public async Task Listeners_send_their_certificate_chain_and_never_fetch_URLs_from_certificates()
     {
         using var downloads = new TcpListener(IPAddress.Loopback, 0);
         downloads.Start();
@@ -43,7 +43,7 @@ public sealed class TlsListenerTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Only_probes_work_without_TLS_or_a_client_certificate(bool isMutual)
+    public async Task Only_health_probes_work_without_TLS_or_a_client_certificate(bool isMutual)
     {
         using var pki = new TestPki();
         await using var cluster = await StartAsync(pki, isMutual);
@@ -80,14 +80,14 @@ public sealed class TlsListenerTests
         var url = $"https://{(await cluster.StartWebServerAsync(0)).Address}/api/v1/members";
         using var http = pki.CreateHttpClient(boss);
         http.DefaultRequestHeaders.Add("X-Firecloud", "1");
-        // Only an administrator reaches the validation of the body.
+        // The body is validated after authorization, so BadRequest shows that the login has admin rights.
         Assert.Equal(HttpStatusCode.BadRequest, await PostAsync("boss:right"));
         Assert.Equal(HttpStatusCode.Forbidden, await PostAsync(null));
         Assert.Equal(HttpStatusCode.Unauthorized, await PostAsync("boss:wrong"));
 
         async Task<HttpStatusCode> PostAsync(string? login)
         {
-            // The name of the scheme is case-insensitive.
+            // Use lowercase "basic", because the authentication scheme is case-insensitive.
             http.DefaultRequestHeaders.Authorization = login is null
                 ? null
                 : new("basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(login)));
@@ -102,7 +102,7 @@ public sealed class TlsListenerTests
     {
         var pipe = new Pipe();
         var transport = new HandshakeTransport(new DuplexPipe(pipe.Reader, pipe.Writer));
-        // Repeat the read, because it stays on the calling thread if its wait for the handshake thread completes synchronously.
+        // A read occasionally completes synchronously on the calling thread, so repeat it until it runs on the handshake thread.
         var threads = new List<string?>();
         while (threads.Count < 10_000 && !threads.Contains(HandshakeTransport.ThreadName))
             threads.Add(await Task.Run(ReadAsync));

@@ -48,7 +48,7 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
     public void Dispose() => _pki.Dispose();
 
     [Fact]
-    public async Task Renewal_keeps_connections_open_and_clears_the_expiry_warning()
+    public async Task Certificate_renewal_keeps_connections_open_and_clears_the_expiry_warning()
     {
         var web = await _cluster.StartWebServerAsync(0);
         await using var established = await _pki.ConnectAsync(_cluster.RespPort(), _client);
@@ -68,7 +68,7 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
-    public async Task Waiting_spare_serves_a_renewed_certificate()
+    public async Task Spare_node_serves_a_renewed_certificate_while_it_waits_to_join()
     {
         var port = FreePorts.Tcp(1)[0];
         var config = ConfigurationFactory
@@ -113,7 +113,7 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
     [InlineData("root removed")]
     [InlineData("intermediate revoked")]
     [InlineData("list expires")]
-    public async Task Listener_closes_only_the_connections_that_lose_their_trust(string change)
+    public async Task Listener_closes_only_connections_whose_certificate_is_no_longer_trusted(string change)
     {
         using var next = new TestPki();
         var nextCrl = TestPki.CreateCrl(next.ClientCa, Now.AddDays(2));

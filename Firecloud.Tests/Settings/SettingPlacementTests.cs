@@ -21,7 +21,7 @@ public sealed class SettingPlacementTests
     [InlineData("akka.remote.firecloud-udp")]
     [InlineData("security")]
     [InlineData("akka.firecloud.security")]
-    public void SystemConfig_refuses_every_security_setting_in_another_section_with_the_right_name(string section)
+    public void SystemConfig_rejects_a_misplaced_security_setting_and_reports_its_correct_path(string section)
     {
         foreach (var path in UnknownKeys.GetPaths(NodeSettings.Reference, Secrets.Section))
             AssertRefused(path, () => FirecloudNode.SystemConfig($"{Member}{section}{path[Secrets.Section.Length..]} = x"));
@@ -39,7 +39,7 @@ public sealed class SettingPlacementTests
     }
 
     [Fact]
-    public void SystemConfig_does_not_hide_the_security_settings_of_a_later_fallback()
+    public void SystemConfig_does_not_override_security_settings_that_are_added_as_a_HOCON_fallback()
     {
         var config = FirecloudNode
             .SystemConfig(Member)

@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Settings;
 public sealed class ValueLimitTests
 {
     [Fact]
-    public async Task Cluster_serves_a_value_of_the_highest_limit_without_advanced_settings()
+    public async Task Cluster_serves_the_largest_configurable_value_size_without_advanced_settings()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.limits.value = 8 MiB");
         var timeout = TimeSpan.FromMinutes(1);

@@ -4,7 +4,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Simulator;
 
-/// <summary>Tests that the model of a shard's move has no violation, and that each of its mutants has one.</summary>
+/// <summary>
+/// Tests that the model checker finds no violation in the shard move protocol, and finds one in each deliberately broken variant
+/// (mutant).
+/// </summary>
 public sealed class HandOverModelTests
 {
     private static readonly SearchLimits Limits = new() { Bytes = 2L << 30, Threads = 1 };
@@ -16,15 +19,15 @@ public sealed class HandOverModelTests
     public static TheoryData<string> Mutants => [.. HandOverScope.ByMutant.Keys];
 
     [Theory, MemberData(nameof(SmallScopes))]
-    public void ModelChecker_finds_no_violation_in_a_small_scope_of_a_move(string scope) =>
+    public void ModelChecker_finds_no_violation_in_a_small_shard_move_model(string scope) =>
         AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
 
     [Theory, MemberData(nameof(LargeScopes)), Trait("Category", "Soak")]
-    public void ModelChecker_finds_no_violation_in_a_large_scope_of_a_move(string scope) =>
+    public void ModelChecker_finds_no_violation_in_a_large_shard_move_model(string scope) =>
         AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
 
     [Theory, MemberData(nameof(Mutants))]
-    public void ModelChecker_finds_a_violation_when_a_rule_of_a_move_is_disabled(string mutant) =>
+    public void ModelChecker_finds_a_violation_when_a_shard_move_rule_is_disabled(string mutant) =>
         AssertOutcome(SearchOutcome.Violation, HandOverScope.ByMutant[mutant], mutant);
 
     private static void AssertOutcome(SearchOutcome expected, string scope, string? mutant)

@@ -64,7 +64,7 @@ public sealed class ModelCheckerTests
     [InlineData(0, 3, 3)]
     [InlineData(1, 3, 1)]
     [InlineData(3, 1, 1)]
-    public void Exit_code_reports_a_violation_before_an_incomplete_search(int first, int second, int expected) =>
+    public void Violation_takes_precedence_over_an_incomplete_search_in_the_exit_code(int first, int second, int expected) =>
         Assert.Equal(expected, ModelCheckerProgram.CombineExitCodes([first, second]));
 
     [Theory, MemberData(nameof(Scopes))]
@@ -103,7 +103,7 @@ public sealed class ModelCheckerTests
     [Fact]
     public void Every_injected_protocol_bug_is_model_checked_or_has_a_documented_exemption()
     {
-        // The model has no transactions and a single cell.
+        // The model covers neither transactions nor multi-cell clusters, so the mutants for those features are excluded.
         var mutants = Mutant.SingleCell;
         Assert.Equal(mutants.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());

@@ -1,4 +1,4 @@
-// Runs the simulator with several cells and fixed seeds. MutantTests covers the mutants of these runs.
+// Simulates clusters of several cells (replica groups) with fixed seeds. MutantTests runs these simulations with injected bugs.
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Options;
 using Xunit;

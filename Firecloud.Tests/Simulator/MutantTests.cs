@@ -28,7 +28,7 @@ public sealed class MutantTests
 
     // If this test becomes slow, the recorded seeds are outdated. Run scripts/sim.sh --update.
     [Theory, MemberData(nameof(Unpatched))]
-    public void Simulator_detects_a_mutant_that_overrides_a_rule(string name) => AssertDetected(name);
+    public void Simulator_detects_a_mutant_that_overrides_a_protocol_rule(string name) => AssertDetected(name);
 
     internal static void AssertDetected(string name)
     {
@@ -42,9 +42,10 @@ public sealed class MutantTests
             );
     }
 
-    // The state invariant finds this mutant first, so the previous test does not show that clients would notice the missing key.
+    // In the previous test, an internal invariant check detects this injected bug before any client does. This test shows that
+    // clients would also notice the missing key.
     [Fact]
-    public void Range_read_violates_linearizability_when_a_copied_record_has_no_index_row()
+    public void Range_read_violates_linearizability_when_a_copied_record_is_missing_from_the_key_index()
     {
         var mutant = Mutant.GetByName("CopyWithoutIndexRow");
         var results = Enumerable.Range(0, (int)MutantSeeds.MaxSchedules).Select(seed => mutant.RunFocused((ulong)seed));
@@ -65,11 +66,11 @@ public sealed class MutantTests
     }
 
     [Fact]
-    public void Names_of_swarms_and_mutants_are_unique() =>
+    public void Names_of_simulation_swarms_and_protocol_mutants_are_unique() =>
         Assert.Distinct(Swarms.Named.Select(swarm => swarm.Name).Concat(Mutant.All.Select(mutant => mutant.Name)));
 
     [Fact]
-    public void Reference_page_matches_the_code() =>
+    public void Generated_simulator_documentation_is_up_to_date() =>
         GeneratedPage.AssertCurrent(ReferencePage.FilePath, ReferencePage.Generate());
 
     [Fact]

@@ -18,14 +18,14 @@ public sealed class PatchedMutantTests
     public static TheoryData<string> UnitTested => [.. PatchedMutants.UnitTested.Select(mutant => mutant.Name)];
 
     [Fact]
-    public void Every_patch_applies_to_the_source_code()
+    public void Every_mutation_patch_applies_to_the_source_code()
     {
         var sources = PatchedProtocol.ReadSources();
         Assert.All(Mutant.All.SelectMany(mutant => mutant.Patches), patch => patch.GetInsertions(sources, "true"));
     }
 
     [Fact]
-    public void Every_unit_test_that_a_mutant_names_exists() =>
+    public void Every_unit_test_referenced_by_a_mutant_exists() =>
         Assert.All(Mutant.All.Where(mutant => mutant.UnitTest is not null), mutant => GetTest(mutant));
 
     // A patch that changed behavior while disabled could make every mutant appear to be detected.
@@ -38,10 +38,10 @@ public sealed class PatchedMutantTests
     }
 
     [Theory, MemberData(nameof(Simulated)), Trait("Category", "Soak")]
-    public void Simulator_detects_a_patched_mutant(string name) => PatchedProtocol.Invoke(MutantTests.AssertDetected, name);
+    public void Simulator_detects_a_source_code_mutation(string name) => PatchedProtocol.Invoke(MutantTests.AssertDetected, name);
 
     [Theory, MemberData(nameof(UnitTested)), Trait("Category", "Soak")]
-    public void Unit_test_detects_a_patched_mutant(string name)
+    public void Unit_test_detects_a_source_code_mutation(string name)
     {
         PatchedProtocol.Invoke(Check, name);
 

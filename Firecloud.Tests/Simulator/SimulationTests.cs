@@ -27,10 +27,10 @@ public sealed class SimulationTests
 
     // Detects nondeterminism from per-process hash codes, and from state that leaks from one run into the next.
     [Fact]
-    public Task Every_swarm_produces_the_same_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 2);
+    public Task Simulations_are_deterministic_across_processes_and_run_order() => CompareTracesAsync(seeds: 2);
 
     [Fact, Trait("Category", "Soak")]
-    public Task Every_swarm_produces_the_same_100_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 100);
+    public Task Simulations_are_deterministic_across_processes_and_run_order_for_100_seeds() => CompareTracesAsync(seeds: 100);
 
     private static async Task CompareTracesAsync(ulong seeds)
     {
@@ -102,7 +102,7 @@ public sealed class SimulationTests
     }
 
     [Fact]
-    public void Simulation_finds_no_violation_and_refuses_requests_as_busy_when_the_window_is_small()
+    public void Simulation_finds_no_violation_and_refuses_requests_as_busy_under_overload()
     {
         var busy = 0;
         for (var seed = 0ul; seed < 300; seed++)
@@ -145,7 +145,7 @@ public sealed class SimulationTests
     }
 
     [Fact]
-    public void Simulation_finds_no_violation_and_covers_every_group_event_when_a_run_has_connections()
+    public void Simulation_of_Redis_connections_finds_no_violation_and_covers_every_command_group_event()
     {
         var coverage = new TransactionCoverage();
         foreach (var swarm in GroupSwarms.All)
@@ -165,7 +165,7 @@ public sealed class SimulationTests
     }
 
     [Fact]
-    public void Simulation_finds_no_violation_and_covers_every_tree_event_when_a_run_has_collections()
+    public void Simulation_of_collections_finds_no_violation_and_covers_every_B_tree_event()
     {
         var coverage = new TransactionCoverage();
         foreach (var swarm in TreeSwarms.All)
@@ -181,7 +181,7 @@ public sealed class SimulationTests
     }
 
     [Fact]
-    public void Simulation_finds_that_every_backup_is_a_snapshot()
+    public void Simulation_finds_that_every_backup_is_a_consistent_snapshot()
     {
         foreach (var swarm in BackupSwarms.All)
         {

@@ -16,7 +16,7 @@ public sealed class BacklogIndexTests : IDisposable
     public void Dispose() => _fixture.Dispose();
 
     [Fact]
-    public async Task Scanner_does_not_read_the_disk_while_tombstones_are_purged_on_time()
+    public async Task Background_scanner_does_not_read_the_disk_while_tombstones_are_purged_on_time()
     {
         var store = _fixture.Open();
         var (scanner, scans) = (new ScannerHarness(store, Make.Configuration(store.Tombstones.Shards)), store.TombstoneScans);
@@ -45,7 +45,7 @@ public sealed class BacklogIndexTests : IDisposable
     }
 
     [Theory, InlineData(0), InlineData(3), InlineData(100)]
-    public async Task Pages_contain_every_due_key_and_tombstone_once(int maxCachedRows)
+    public async Task Paged_listing_returns_every_expired_key_and_tombstone_once(int maxCachedRows)
     {
         var random = new Random(maxCachedRows);
         IOpenStore[] stores =
@@ -85,7 +85,7 @@ public sealed class BacklogIndexTests : IDisposable
         return rows;
     }
 
-    // Stores a tombstone if the time is 0.
+    // Stores a value that expires at the given time, or a tombstone if expiresAt is 0.
     private Key Put(IRecordStore store, int number, long expiresAt)
     {
         var record = new Record

@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Storage;
 public sealed class EmptyIntervalsTests
 {
     [Fact]
-    public void Read_skips_the_interval_that_the_previous_read_found_empty()
+    public void Range_read_skips_a_key_interval_that_the_previous_read_found_empty()
     {
         var (intervals, starts) = (new EmptyIntervals(TimeSpan.Zero), new List<string>());
         foreach (var head in new[] { "q3", "q5", "q7" })
@@ -25,7 +25,7 @@ public sealed class EmptyIntervalsTests
     }
 
     [Fact]
-    public async Task Store_returns_records_that_are_created_in_an_interval_that_was_empty()
+    public async Task Store_returns_records_that_are_created_in_a_previously_empty_key_interval()
     {
         using var fixture = new StoreFixture();
         var (store, random, keys) = (fixture.Open(), new Random(1), new SortedSet<Key>(Key.ByBytes));

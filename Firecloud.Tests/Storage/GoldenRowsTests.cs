@@ -85,7 +85,8 @@ public sealed class GoldenRowsTests : IDisposable
             StoreFixture.Put(store, new Key("plain"), StoreFixture.Value(1, "v"));
             StoreFixture.Put(store, new Key("tombstone"), new Record { Version = Version, Modified = Version });
             await store.SyncAsync();
-            // The next batch overwrites the first row of the leaf journal, whose leaves then get their own rows.
+            // The next batch wraps around the ring buffer of Merkle tree updates, so the store moves the overwritten Merkle
+            // leaves to individual rows.
             StoreFixture.Put(store, new Key("later"), StoreFixture.Value(2, "v"));
             await store.SyncAsync();
         }
@@ -100,7 +101,7 @@ public sealed class GoldenRowsTests : IDisposable
     }
 
     [Fact]
-    public async Task Page_balances_match_the_golden_bytes()
+    public async Task Stored_B_tree_page_counters_match_the_golden_bytes()
     {
         using (var store = _fixture.Open())
         {

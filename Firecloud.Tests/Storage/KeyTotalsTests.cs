@@ -14,7 +14,7 @@ public sealed class KeyTotalsTests : IDisposable
     [Theory]
     [InlineData(1)]
     [InlineData(1 << 20)] // The cache keeps only the metadata of a large record.
-    public async Task Store_counts_only_the_keys_of_users_and_keeps_the_totals_across_a_restart(int valueBytes)
+    public async Task Store_excludes_internal_keys_from_its_key_counts_and_keeps_the_counts_across_a_restart(int valueBytes)
     {
         var version = StoreFixture.Value(1, "v").Version;
         var held = new TransactionLock(new TransactionId(1, 1), version, 1, 250) { Version = version, WallMs = 1 };

@@ -37,7 +37,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void MemoryRecordStore_counts_no_size_for_replaced_records()
+    public void MemoryRecordStore_excludes_overwritten_records_from_its_size()
     {
         var (random, key) = (new Random(1), StoreFixture.KeyOf(0));
         Put(key, CreateRecord(new byte[10_000]));
@@ -49,7 +49,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void MemoryRecordStore_is_full_from_its_limit_until_it_has_shrunk_but_lets_a_recovery_exceed_it()
+    public void MemoryRecordStore_reports_full_with_hysteresis_and_has_a_higher_limit_during_recovery()
     {
         Assert.True(IsFullWith(1_500_000));
         Assert.False(IsFullWith(1_400_000));
@@ -95,7 +95,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void MemoryRecordStore_lists_a_leaf_in_an_order_that_does_not_depend_on_the_process()
+    public void MemoryRecordStore_lists_the_keys_of_a_Merkle_leaf_in_the_same_order_in_every_process()
     {
         var keys = Enumerable
             .Range(0, int.MaxValue)

@@ -26,7 +26,7 @@ public sealed class NewerStoreTests : IDisposable
     public async Task Store_refuses_to_open_when_a_row_has_a_valid_checksum_but_an_unknown_format(char table, string tableName)
     {
         if (table == 'F')
-            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // All leaves but the last get their own rows.
+            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // Store all Merkle leaves but the last as separate rows.
         await FillAsync();
         _fixture.ModifyDatabase(db => AppendUnknownByte(db, table));
         var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrRecreate(_fixture.Options).Dispose());

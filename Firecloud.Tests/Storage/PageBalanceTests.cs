@@ -13,7 +13,7 @@ public sealed class PageBalanceTests : IDisposable
     public void Dispose() => _fixture.Dispose();
 
     [Theory, InlineData("memory"), InlineData("disk")]
-    public async Task Store_knows_the_garbage_of_each_key_after_any_changes_and_restarts(string kind)
+    public async Task Store_counts_the_unreferenced_B_tree_pages_of_each_key_across_writes_and_restarts(string kind)
     {
         var (random, store) = (new Random(1), _fixture.Open(kind));
         Key[] keys = [.. Enumerable.Range(0, 4).Select(StoreFixture.KeyOf)];
@@ -37,7 +37,7 @@ public sealed class PageBalanceTests : IDisposable
     }
 
     [Fact]
-    public void RecordCache_keeps_only_the_metadata_of_a_page()
+    public void RecordCache_keeps_only_the_metadata_of_a_B_tree_page()
     {
         var (cache, page) = (new RecordCache(4096), PageKeys.Create(Make.Key, 1, 1));
         cache.Set(page, new StoredRecord(StoreFixture.Value(1, "v"), false));

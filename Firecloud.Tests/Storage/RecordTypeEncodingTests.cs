@@ -6,7 +6,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Storage;
 
-/// <summary>Pins the bytes that store the types of a record's values (see docs/internals/storage-format.md).</summary>
+/// <summary>Pins the on-disk encoding of a record's value types (see docs/internals/storage-format.md).</summary>
 public class RecordTypeEncodingTests
 {
     private const string Version = "010100010000000000000001";
@@ -15,7 +15,7 @@ public class RecordTypeEncodingTests
     [InlineData(ValueKind.String, ValueKind.String, $"31{Version}01AA01BB0000")]
     [InlineData(ValueKind.Hash, ValueKind.String, $"B1{Version}0101AA01BB0000")]
     [InlineData(ValueKind.String, ValueKind.Hash, $"B1{Version}0801AA01BB0000")]
-    internal void Record_has_an_extension_byte_only_when_it_contains_a_hash(ValueKind kind, ValueKind previousKind, string hex)
+    internal void Encoded_record_has_an_extension_byte_only_for_a_Redis_hash(ValueKind kind, ValueKind previousKind, string hex)
     {
         var record = new Record
         {

@@ -62,7 +62,7 @@ public sealed class RocksCorruptionTests : IDisposable
     public async Task Store_detects_corrupt_metadata_rows_when_it_opens(char table, string tableName)
     {
         if (table == 'F')
-            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // All leaves but the last get their own rows.
+            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // Store all Merkle leaves but the last as separate rows.
         await FillAsync(3);
         FlipBitInFirstRow(table);
         var error = Assert.Throws<StoreCorruptedException>(() => _fixture.Open());

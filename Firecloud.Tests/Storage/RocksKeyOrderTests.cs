@@ -1,4 +1,5 @@
-// Tests that both key orders of the RocksDB store follow the records through pending, syncing and synced batches.
+// Tests that the RocksDB store lists keys correctly, in byte order and in Merkle leaf order, whether their write batch is
+// pending, being synced or already synced.
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
@@ -62,7 +63,7 @@ public sealed class RocksKeyOrderTests : IDisposable
                 StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(1, "v"));
             await store.SyncAsync();
         }
-        // Reading either of these neighbors of the interval would throw.
+        // Corrupt the records just outside the key interval, so that a read beyond its bounds would throw.
         _fixture.ModifyDatabase(db => db.Put(RocksLayout.RecordKey("key-54z"u8), new byte[20]));
         _fixture.ModifyDatabase(db => db.Put(RocksLayout.RecordKey("key-56"u8), new byte[20]));
         var reopened = _fixture.Open();

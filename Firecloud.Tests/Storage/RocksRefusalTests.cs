@@ -109,7 +109,7 @@ public sealed class RocksRefusalTests : IDisposable
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public void Store_leaves_a_directory_with_a_newer_marker_unmodified_although_its_files_look_corrupt(bool hasCurrentFile)
+    public void Store_leaves_a_directory_in_a_newer_format_unmodified_although_its_files_look_corrupt(bool hasCurrentFile)
     {
         _fixture.Open().Dispose();
         File.Copy(_fixture.Files(StoreFormat.MarkerFileName).Single(), Path.Combine(_fixture.DataDirectory, "format-99"));
@@ -132,7 +132,7 @@ public sealed class RocksRefusalTests : IDisposable
     public void Store_leaves_a_database_with_a_newer_table_format_unmodified()
     {
         _fixture.Open().Dispose();
-        _fixture.Open().Dispose(); // Opening the store flushes the log.
+        _fixture.Open().Dispose(); // Reopening the store flushes the write-ahead log to an SST file.
         var file = _fixture.Files("*.sst").Single();
         var bytes = File.ReadAllBytes(file);
         // A table file ends with its format version (4 bytes) and a magic number (8 bytes).

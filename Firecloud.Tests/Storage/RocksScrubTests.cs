@@ -91,9 +91,9 @@ public sealed class RocksScrubTests : IDisposable
         Assert.Equal(0, scrub.Mismatches);
     }
 
-    // The store is large enough for steps to end inside both the Record table and the Index table.
+    // The scrub reads the store in steps. With this many keys, it pauses partway through both the Record and the Index table.
     [Fact]
-    public async Task Scrub_needs_no_lookups_if_keys_are_created_and_removed_between_its_steps()
+    public async Task Scrub_finds_no_index_mismatch_when_keys_are_created_and_removed_between_its_steps()
     {
         await FillAsync(keyCount: 8000, valueBytes: 1);
         var (store, random) = (_fixture.Open(), new Random(1));
@@ -131,7 +131,7 @@ public sealed class RocksScrubTests : IDisposable
     public async Task Scrub_detects_a_damaged_blob_file(string damage, string expectedFragment)
     {
         await FillAsync(keyCount: 20, valueBytes: 10_000);
-        _fixture.Open().Dispose(); // Opening the store flushes the log.
+        _fixture.Open().Dispose(); // Reopening the store flushes the write-ahead log, which creates the blob file.
         var file = Assert.Single(_fixture.Files("*.blob"));
         var bytes = File.ReadAllBytes(file);
         bytes[bytes.Length / 2] ^= 1;
@@ -167,14 +167,14 @@ public sealed class RocksScrubTests : IDisposable
     }
 
     [Fact]
-    public async Task Scrub_charges_its_steps_to_the_pacer_and_adopts_its_delay()
+    public async Task Scrub_reports_its_work_to_the_background_pacer_and_pauses_as_long_as_the_pacer_requires()
     {
         await FillAsync();
         var (store, pacer) = (_fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 }), IdlePacer);
         var scrub = store.CreateScrub(pacer);
         Assert.InRange(scrub.Step().TotalMilliseconds, 0, 1);
         store.Poll();
-        Assert.NotEqual(0, pacer.DelayMicros); // The pacer's clock does not advance.
+        Assert.NotEqual(0, pacer.DelayMicros); // The pacer's clock is frozen, so the delay caused by the step never elapses.
         pacer.Charge(1_000_000);
         store.Poll();
         Assert.Equal(pacer.DelayMicros, scrub.Step().TotalMicroseconds, tolerance: 1000);

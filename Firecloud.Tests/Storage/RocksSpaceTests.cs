@@ -42,7 +42,7 @@ public sealed class RocksSpaceTests : IDisposable
         }
     }
 
-    // Every blob file keeps some live values, so no file can be deleted without copying them.
+    // Every blob file keeps some live values, so the store must copy those values before it can delete any file.
     [Fact]
     public async Task Store_reclaims_the_disk_space_of_blob_files_that_are_partly_obsolete()
     {
@@ -76,8 +76,8 @@ public sealed class RocksSpaceTests : IDisposable
         });
     }
 
-    // The rows that replace the values are too few and too small to trigger a compaction. If every tenth value is kept, the store
-    // also has to copy values although it has fewer than four blob files.
+    // The tombstones are too few and too small to trigger a RocksDB compaction. If keepsSome is true, every tenth value stays
+    // live, and the store must copy those values out of its blob files even though it has fewer than four such files.
     [Theory, InlineData(false), InlineData(true)]
     public async Task Store_reclaims_the_disk_space_of_a_few_large_values_without_further_writes(bool keepsSome)
     {
@@ -89,7 +89,7 @@ public sealed class RocksSpaceTests : IDisposable
             return StoreFixture.Value(1, Convert.ToBase64String(bytes));
         });
         store.Dispose();
-        store = _fixture.Open(options with { IdleFlushDelay = TimeSpan.Zero }); // Opening the store flushes the log.
+        store = _fixture.Open(options with { IdleFlushDelay = TimeSpan.Zero }); // Reopening flushes the write-ahead log.
         Assert.True(store.GetSize().SizeBytes > 18 << 20);
         foreach (var i in Enumerable.Range(0, 50).Where(i => !keepsSome || i % 10 != 0))
             StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(2, null));
@@ -102,7 +102,7 @@ public sealed class RocksSpaceTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_reclaims_the_large_values_that_a_snapshot_has_kept()
+    public async Task Store_reclaims_the_disk_space_of_large_values_that_a_snapshot_had_pinned()
     {
         var options = _fixture.Options with { WriteBufferBytes = 64 << 20, ReserveBytes = 192 << 20 };
         var (store, bytes) = (_fixture.Open(options with { IdleFlushDelay = TimeSpan.Zero }), new byte[384 << 10]);
@@ -146,8 +146,9 @@ public sealed class RocksSpaceTests : IDisposable
     [InlineData(330, 10_000, 400, 200, false, 0)]
     [InlineData(330, 10_000, 600, 200, false, 2)]
     [InlineData(330, 10_000, 600, 70, false, 1)] // The disk is almost exhausted.
-    [InlineData(3, 10, 80, 100_000, false, 1)] // A quarter of the files is less than one file.
-    [InlineData(4000, 10_000, 600, 200, false, 3)] // Most files are small, but the oldest files may be full.
+    [InlineData(3, 10, 80, 100_000, false, 1)] // One file is collected although a quarter of 3 files rounds down to 0.
+    // The average file is small, but the collector must assume that the oldest files have the maximum size.
+    [InlineData(4000, 10_000, 600, 200, false, 3)]
     public void BlobCollector_copies_values_only_if_there_is_much_garbage_and_the_copies_fit_on_the_disk(
         long files,
         long liveMiB,

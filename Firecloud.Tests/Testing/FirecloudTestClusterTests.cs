@@ -70,7 +70,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
     }
 
     [Fact]
-    public async Task Advance_expires_absolute_relative_and_sliding_values_only_when_they_are_due()
+    public async Task Advancing_the_clock_expires_keys_only_when_their_absolute_relative_or_sliding_expiry_is_due()
     {
         StoreKey[] keys = ["absolute", "relative", "sliding", "renewed"];
         await _application.PutAsync(keys[0], "1", Expiry.At(_cluster.Clock.GetUtcNow() + 10 * Day));
@@ -89,7 +89,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
     }
 
     [Fact]
-    public async Task Advance_ends_the_lease_of_a_lock_and_the_holder_detects_the_loss()
+    public async Task Advancing_the_clock_ends_a_lock_lease_and_the_holder_detects_the_loss()
     {
         var options = new LockOptions { Lease = TimeSpan.FromHours(1), Watch = false };
         await using var first = await _cluster.Client.LockAsync("lease", options);
@@ -101,7 +101,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         await using var second = await _application.TryLockAsync("lease", options with { Watch = true });
         Assert.NotNull(second);
 
-        // A client that uses the system clock detects the loss through its watch.
+        // A client on the system clock does not see the test clock advance. It detects the lost lock by watching the lock's key.
         _cluster.Clock.Advance(options.Lease);
         await UntilCancelledAsync(second.Lost);
     }
@@ -148,7 +148,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
     [Theory]
     [InlineData(true, "2", 3)]
     [InlineData(false, null, 1)]
-    public async Task Writes_have_an_unknown_outcome_and_are_applied_only_if_requested(bool applied, string? stored, long next)
+    public async Task Write_with_an_injected_unknown_outcome_is_applied_only_if_requested(bool applied, string? stored, long next)
     {
         var key = $"unknown:{applied}";
         _cluster.MakeWriteOutcomesUnknown(applied);
@@ -182,7 +182,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
     }
 
     [Fact]
-    public async Task Three_nodes_keep_their_data_and_follow_the_clock_when_nodes_stop_and_failures_are_injected()
+    public async Task Three_node_cluster_keeps_its_data_and_uses_the_test_clock_despite_node_stops_and_injected_failures()
     {
         await using var cluster = await FirecloudTestCluster.StartAsync(nodeCount: 3);
         var client = cluster.Client;

@@ -31,7 +31,7 @@ public sealed class TestClusterRedisTests
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public async Task Redis_command_with_several_keys_counts_as_one_write_with_an_unknown_outcome(bool applied)
+    public async Task Multi_key_Redis_command_counts_as_one_write_when_unknown_outcomes_are_injected(bool applied)
     {
         await using var cluster = await FirecloudTestCluster.StartAsync();
         await using var redis = await ConnectionMultiplexer.ConnectAsync(await cluster.StartRedisAsync());

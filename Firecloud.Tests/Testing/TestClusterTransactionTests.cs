@@ -40,7 +40,7 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
     }
 
     [Theory, InlineData(true, "1,1", "2,2"), InlineData(false, ",", "1,1")]
-    public async Task Transaction_counts_as_one_write_when_outcomes_are_unknown(
+    public async Task Transaction_counts_as_one_write_when_unknown_outcomes_are_injected(
         bool applied,
         string afterFailure,
         string afterRetry
@@ -55,7 +55,7 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
     }
 
     [Theory, InlineData(true, 2000), InlineData(false, 0)]
-    public async Task Write_to_a_large_hash_counts_as_one_write_when_outcomes_are_unknown(bool applied, int count)
+    public async Task Write_to_a_large_hash_counts_as_one_write_when_unknown_outcomes_are_injected(bool applied, int count)
     {
         var fields = ClientTreeTests.CreateFields(2000);
         Cluster.MakeWriteOutcomesUnknown(applied, count: 1);
@@ -65,7 +65,7 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
     }
 
     [Fact]
-    public async Task Clock_expires_the_writes_of_a_transaction_but_does_not_end_its_timeout()
+    public async Task Advancing_the_clock_expires_written_keys_but_does_not_time_out_a_transaction()
     {
         await Client.TransactAsync(async tx =>
         {

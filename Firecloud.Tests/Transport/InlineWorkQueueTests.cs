@@ -125,7 +125,7 @@ public sealed class InlineWorkQueueTests
     }
 
     [Fact]
-    public void InlineWorkQueue_accepts_pool_work_only_on_a_pool_thread_that_runs_inline_work()
+    public void TryAddOnPool_succeeds_only_on_a_pool_thread_that_is_running_inline_work()
     {
         var work = new WorkItem(() => { });
         RunOnNewThread(TimeSpan.MaxValue, queue =>

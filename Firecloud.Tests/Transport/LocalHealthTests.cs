@@ -1,4 +1,5 @@
-// Tests on virtual time how the transport measures its own lateness, and how the router uses it. All times are in microseconds.
+// Tests, in virtual time, how the transport measures local scheduling delays and how the router extends its timeouts in response.
+// All times are in microseconds.
 using Firecloud.Actors.Coordinator;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Timing;
@@ -46,7 +47,7 @@ public class LocalHealthTests
     }
 
     [Fact]
-    public void LocalHealth_stretches_the_timeouts_while_requests_keep_waiting()
+    public void LocalHealth_stretches_the_timeouts_during_a_sustained_request_backlog()
     {
         var detector = new OverloadDetector();
         int MultiplierAt(long nowMs, bool hasBacklog)
@@ -80,7 +81,7 @@ public class LocalHealthTests
     [InlineData(1, 1, 100_000)]
     [InlineData(8, 1, 800_000)]
     [InlineData(2, 8, 800_000)]
-    public void Router_stretches_the_link_timeout_by_the_local_or_the_reported_multiplier(int local, int reported, long timeoutUs)
+    public void Router_scales_the_link_timeout_by_the_local_or_peer_health_multiplier(int local, int reported, long timeoutUs)
     {
         _local.LocalMultiplier = local;
         ReceiveProbe(member: 1, reported, nowUs: 0);
@@ -89,13 +90,13 @@ public class LocalHealthTests
         Assert.Equal((reported, 1), (_local.HighestMultiplier, _local.GetReportedMultiplier(2)));
         _local.OnTimer(timeoutUs);
         Assert.False(_local.Table.IsDirectLinkUp(1));
-        // The report of a failed member expires, and then no longer slows down the other failure detectors.
+        // The timeout multiplier that the failed member reported expires, so it no longer delays the detection of other failures.
         _local.OnTimer(2 * timeoutUs);
         Assert.Equal(1, _local.HighestMultiplier);
     }
 
     [Fact]
-    public void Router_keeps_its_links_when_the_receive_thread_resumes_before_the_timer_thread()
+    public void Router_keeps_links_up_after_a_process_pause_when_the_receive_thread_resumes_before_the_timer_thread()
     {
         ReceiveProbe(member: 1, multiplier: 1, nowUs: 0);
         ReceiveProbe(member: 2, multiplier: 1, nowUs: 1_000_000);

@@ -14,12 +14,12 @@ public sealed class HttpConnectionsTests
     private readonly HttpConnections _connections = new(Capacity, peerTimeoutMs: 30_000);
     private readonly List<HttpConnection> _evicted = [];
 
-    // The probes come from host 0, which is also the first address of the attacker.
+    // The health probes connect from address 0, which the attacker also uses.
     [Theory]
     [InlineData(1)]
     [InlineData(4)]
     [InlineData(10_000)]
-    public void Unauthenticated_flood_evicts_neither_users_nor_new_probes(int addresses)
+    public void Unauthenticated_flood_evicts_neither_logged_in_users_nor_new_health_probes(int addresses)
     {
         var users = Enumerable.Range(0, 20).Select(_ => Connect(0, "ann")).ToArray();
         for (var i = 0; i < 1000; i++)
@@ -32,7 +32,7 @@ public sealed class HttpConnectionsTests
     }
 
     [Fact]
-    public void Full_server_evicts_an_idle_connection_of_the_largest_user_before_a_watch()
+    public void Full_server_evicts_from_the_user_with_the_most_connections_and_prefers_idle_ones_to_watches()
     {
         Connect(0, "ann");
         var watches = Enumerable.Range(0, Capacity - 2).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
@@ -51,7 +51,7 @@ public sealed class HttpConnectionsTests
     }
 
     [Fact]
-    public void Writes_are_never_evicted_and_leave_room_for_other_users()
+    public void Connections_with_a_pending_write_are_never_evicted_but_leave_capacity_for_other_users()
     {
         var writes = Enumerable.Range(0, Capacity).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
         Array.ForEach(writes[^200..], _connections.BeginWrite);

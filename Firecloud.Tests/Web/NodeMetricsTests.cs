@@ -19,6 +19,7 @@ public sealed class NodeMetricsTests
         var metrics = await http.GetStringAsync(new Uri($"http://{server.Address}/metrics"));
 
         Assert.Matches(@"\nfirecloud_votes_reachable\{[^}]*\} 7\b", metrics);
-        Assert.DoesNotMatch("firecloud_(cell|balancer|spares)", metrics); // The cluster has no cluster map.
+        // A single-cell cluster does not export the multi-cell metrics.
+        Assert.DoesNotMatch("firecloud_(cell|balancer|spares)", metrics);
     }
 }

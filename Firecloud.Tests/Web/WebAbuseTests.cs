@@ -14,20 +14,21 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Web;
 
-// The test measures the heap of the process.
+// This test runs alone, because it measures the heap size of the whole process.
 [Collection("Exclusive")]
 public sealed partial class WebAbuseTests(ITestOutputHelper output)
 {
     private const int MiB = 1 << 20;
     private const int MemoryLimit = 48 * MiB;
 
-    // The heap that the limit does not cover: the buffers of all connections, and the values that watches hold.
+    // The heap bytes allowed in addition to MemoryLimit, which does not cover connection buffers or values held by watches.
     private const int MemoryAllowance = 64 * MiB;
 
-    // Zero bytes have the longest JSON form.
+    // The value is filled with 0x00, because that byte has the longest JSON encoding.
     private static readonly byte[] LargestValue = new byte[MiB];
 
-    // Each attack completes a request from its target and its common headers. All attacks leave the responses unread.
+    // Each attack builds a raw HTTP request for a target path, where line(target) returns the request line and the common
+    // headers. No attack reads its responses.
     private static readonly Attack[] Attacks =
     [
         new("incomplete headers", (line, target) => line(target)),
@@ -50,7 +51,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
     ];
 
     [Fact]
-    public async Task Server_serves_probes_and_other_users_within_its_memory_limit_when_every_route_is_abused()
+    public async Task Server_serves_health_probes_and_other_users_within_its_memory_limit_when_every_route_is_abused()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartAsync(
@@ -124,13 +125,14 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             _ => target,
         };
 
-    // Yields each route with an empty parameter and with the large key. DELETE uses another key, so that the large key remains.
+    // Returns the requests for a route: one with an empty route parameter, and one with the key of the large value. DELETE uses
+    // another key, so that the large value is not deleted.
     private static IEnumerable<(string Method, string Path)> GetTargets(RouteEndpoint route) =>
         from method in route.Metadata.GetMetadata<IHttpMethodMetadata>()?.HttpMethods ?? ["GET", "POST"]
         from parameter in new[] { "", method == "DELETE" ? "other" : "large" }
         select (method, RouteParameter().Replace(route.RoutePattern.RawText!, parameter));
 
-    // The requests share the address of the attacker. The first ones use new connections, and the others use an established one.
+    // Asserts that legitimate requests from the attacker's IP address succeed, on new connections and on an established one.
     private static async Task AssertServedAsync(HttpClient victim)
     {
         using var newcomer = new HttpClient { BaseAddress = victim.BaseAddress, Timeout = victim.Timeout };
@@ -147,7 +149,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         (await victim.DeleteAsync("/api/v1/keys/own")).EnsureSuccessStatusCode();
     }
 
-    // Sends as much as the server accepts in the background. A body lacks its last byte.
+    // Connects, and then sends the request in the background. The last byte of a body is withheld, so the body never completes.
     private static async Task<Socket> SendAsync(IPEndPoint server, byte[] request, bool sendsBody)
     {
         var socket = new Socket(server.AddressFamily, SocketType.Stream, ProtocolType.Tcp)

@@ -12,7 +12,7 @@ namespace Firecloud.Tests.Web;
 public sealed class WebCollectionTests(RangeServerFixture fixture)
 {
     [Fact]
-    public async Task Large_hash_is_a_summary_unless_it_is_read_in_pages()
+    public async Task Reading_a_large_hash_returns_only_a_summary_unless_paging_is_requested()
     {
         await using var redis = await fixture.ResetAsync("string");
         await using var client = FirecloudClient.For(fixture.Cluster.System(0));
@@ -29,7 +29,7 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Page_ends_early_when_its_elements_are_much_larger_than_the_average()
+    public async Task Result_page_ends_early_when_its_elements_are_much_larger_than_the_average()
     {
         await using var redis = await fixture.ResetAsync("string");
         await using var client = FirecloudClient.For(fixture.Cluster.System(0));
@@ -43,7 +43,7 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Read_rejects_invalid_paging_parameters_and_the_keys_of_pages()
+    public async Task Read_rejects_invalid_paging_parameters_and_internal_B_tree_page_keys()
     {
         var page = string.Concat(PageKeys.Create(new Key([1]), 1, 1).Bytes.Select(b => $"%{b:X2}"));
         using var browser = fixture.CreateBrowser("boss");
@@ -55,7 +55,7 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Read_refuses_a_forged_tree_in_which_no_cursor_can_divide_the_elements()
+    public async Task Paged_read_refuses_a_forged_B_tree_with_too_many_elements_at_one_cursor_position()
     {
         await using var redis = await fixture.ResetAsync("string");
         await using var client = FirecloudClient.For(fixture.Cluster.System(0));

@@ -13,7 +13,7 @@ public sealed class WebConditionalTests(RangeServerFixture servers) : IDisposabl
 
     public void Dispose() => _browser.Dispose();
 
-    // In the headers, @ stands for the current version, and a semicolon separates the lines.
+    // In the test data, @ stands for the key's current version, and a semicolon separates HTTP headers.
     [Theory]
     [InlineData("If-Match: *", 200, 200, 412)]
     [InlineData("If-Match: \"@\"", 200, 200, 412)]
@@ -60,7 +60,7 @@ public sealed class WebConditionalTests(RangeServerFixture servers) : IDisposabl
     [InlineData("GET", "/api/v1/keys", "If-Match: *", 200)]
     [InlineData("GET", "/api/v1/keys", "If-Match: \"a\"", 412)]
     [InlineData("HEAD", "/api/v1/keys", "If-None-Match: *", 304)]
-    public async Task Routes_without_a_version_do_not_ignore_preconditions(
+    public async Task Unversioned_routes_do_not_ignore_HTTP_preconditions(
         string method,
         string path,
         string header,

@@ -30,7 +30,7 @@ public sealed class WebLoginTests
     }
 
     [Fact]
-    public async Task Connection_stays_logged_in_while_guesses_from_its_address_are_throttled()
+    public async Task Connection_stays_logged_in_while_password_guesses_from_its_address_are_throttled()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartAsync(
@@ -47,7 +47,7 @@ public sealed class WebLoginTests
         Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(attacker, "sesame"));
         Assert.Equal(HttpStatusCode.OK, await GetAsync(ann, "sesame"));
 
-        // A proxy may send a guess over the connection that is logged in.
+        // A proxy shares connections between clients, so a wrong password must fail even on an authenticated connection.
         Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(ann, "guess"));
         Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(ann, "sesame"));
 

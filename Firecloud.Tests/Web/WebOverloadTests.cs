@@ -1,4 +1,5 @@
-// The tests hold requests in progress by partitioning the cluster for less than its quorum grace period.
+// The tests keep requests pending by partitioning the cluster. The partition heals before the nodes start to refuse requests for
+// lack of a quorum.
 using System.Net;
 using System.Net.Http.Headers;
 using System.Net.Http.Json;
@@ -48,7 +49,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     }
 
     [Fact]
-    public async Task Write_is_charged_to_its_user_and_dropped_when_it_is_aborted_before_it_starts()
+    public async Task Queued_write_counts_toward_the_user_quota_and_is_dropped_when_aborted_before_it_starts()
     {
         using HttpClient ann = CreateClient("ann"),
             bob = CreateClient("bob");
@@ -90,7 +91,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     }
 
     [Fact]
-    public async Task Read_releases_its_memory_and_waits_when_it_is_larger_than_expected_and_does_not_fit()
+    public async Task Read_releases_its_reserved_memory_and_waits_when_its_result_exceeds_the_available_memory()
     {
         using var bob = CreateClient("bob");
         (await bob.PutAsync("wide", new StringContent(new string('v', 1 << 20)))).EnsureSuccessStatusCode();
@@ -127,7 +128,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     }
 
     [Fact]
-    public async Task Transaction_writes_nothing_when_its_response_does_not_fit_in_the_share_of_its_user()
+    public async Task Transaction_writes_nothing_when_its_response_exceeds_the_memory_share_of_its_user()
     {
         using var bob = CreateClient("bob");
         var gets = string.Concat(Enumerable.Repeat(""",{"op":"get","key":"t3"}""", 200));

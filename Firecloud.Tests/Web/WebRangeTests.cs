@@ -30,7 +30,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Listing_returns_values_and_ends_a_page_when_they_are_large()
+    public async Task Key_listing_returns_values_and_ends_a_result_page_early_when_the_values_are_large()
     {
         await using var client = await fixture.ResetAsync("a");
         var large = new string('x', 300_000);
@@ -73,7 +73,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Deletion_works_in_steps_and_only_under_the_prefixes_of_the_user()
+    public async Task Range_deletion_proceeds_in_steps_and_stays_within_the_key_prefixes_of_the_user()
     {
         await using var client = await fixture.ResetAsync("u:a:1", "u:a:2", "u:b:1", "u:c:1");
         Assert.Equal("u:a:1 u:a:2 u:c:1", await ListAsync("", "app"));
@@ -117,7 +117,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [InlineData("POST", "members?dryRun", "'dryRun' is unknown", """{"action":"abort"}""")]
     [InlineData("POST", "members", "'dryrun' is unknown.*dryRun", """{"action":"abort","dryrun":true}""")]
     [InlineData("POST", "members", "Invalid request body", """{"action":"abort","dryRun":true,"dryRun":false}""")]
-    public async Task Other_endpoints_reject_bad_input(string method, string target, string error, string body = "")
+    public async Task Non_range_endpoints_reject_bad_input(string method, string target, string error, string body = "")
     {
         await using var client = await fixture.ResetAsync("a");
         using var browser = fixture.CreateBrowser();
@@ -132,7 +132,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [Theory]
     [InlineData(".")]
     [InlineData("a/..")]
-    public async Task Request_addresses_a_single_key_when_path_normalization_removes_that_key(string key)
+    public async Task Key_with_dot_segments_is_treated_as_a_single_key_despite_URL_path_normalization(string key)
     {
         await using var client = await fixture.ResetAsync(key, "b");
         using var browser = fixture.CreateBrowser();
@@ -146,7 +146,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Deletion_decodes_a_prefix_that_is_not_valid_UTF8()
+    public async Task Range_deletion_decodes_a_prefix_that_is_not_valid_UTF8()
     {
         await using var client = await fixture.ResetAsync("%FF");
         await client.ExecuteAsync([
@@ -162,7 +162,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [InlineData(0, false, 503, "refused")]
     [InlineData(7, false, 504, "partial")]
     [InlineData(0, true, 504, "unknown")]
-    public async Task Deletion_reports_its_progress_when_a_step_fails(int deleted, bool isUnknown, int status, string outcome)
+    public async Task Range_deletion_reports_progress_when_a_step_fails(int deleted, bool isUnknown, int status, string outcome)
     {
         using var body = new MemoryStream();
         var context = new DefaultHttpContext { Response = { Body = body } };
@@ -186,7 +186,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
-    public async Task Watch_with_a_scope_lists_and_reports_only_the_keys_in_the_scope()
+    public async Task Watch_restricted_to_key_prefixes_lists_and_reports_only_matching_keys()
     {
         await using var client = await fixture.ResetAsync("a1", "b1", "c1");
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));

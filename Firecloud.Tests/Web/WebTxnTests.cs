@@ -128,7 +128,7 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
     }
 
     [Fact]
-    public void TransactionReads_discards_the_values_that_exceed_the_reservation()
+    public void TransactionReads_discards_the_values_that_exceed_the_reserved_memory()
     {
         var (reads, result) = (
             new TransactionReads(bytes => bytes <= 15),

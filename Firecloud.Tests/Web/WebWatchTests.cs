@@ -60,7 +60,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
-    public async Task Watch_lists_the_existing_keys_when_changes_is_false()
+    public async Task Watch_lists_the_existing_keys_when_the_changes_parameter_is_false()
     {
         await PutAsync("a", "1");
         using var events = new StreamReader(await (await WatchAsync("ann", "?changes=false")).Content.ReadAsStreamAsync());
@@ -158,7 +158,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [LinuxFact]
-    public async Task Watch_ends_when_its_client_vanishes_but_not_when_it_only_receives()
+    public async Task Watch_ends_when_its_client_becomes_unreachable_but_not_when_the_client_is_merely_silent()
     {
         using var events = new StreamReader(await (await WatchAsync("ann", "?changes")).Content.ReadAsStreamAsync());
         Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
@@ -172,7 +172,8 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.Equal(2, _server.Connections.Count);
 
         SocketFaults.DropIncomingPackets(vanishing);
-        await PutAsync("a", "1"); // The event remains unacknowledged, which suppresses the keep-alive probes.
+        // The unreachable client never acknowledges this event, and TCP sends no keep-alive probes while data is unacknowledged.
+        await PutAsync("a", "1");
         await WebAbuseTests.WaitUntilAsync(() => _server.Connections.Count == 2);
 
         Assert.Contains("event: set", await ReadEventAsync(events), StringComparison.Ordinal);

@@ -1,5 +1,5 @@
-// The expected encodings of the messages about cells, and random instances of them. The rules in the header of GoldenMessages.cs
-// apply.
+// The expected encodings of the messages for multi-cell clusters, and generators of random instances. Never edit an existing case
+// (see GoldenMessages.cs).
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

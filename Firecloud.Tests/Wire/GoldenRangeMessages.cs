@@ -1,4 +1,4 @@
-// The expected encodings of the messages of range reads. The rules in the header of GoldenMessages.cs apply.
+// The expected encodings of range read messages. Never edit an existing case (see GoldenMessages.cs).
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 

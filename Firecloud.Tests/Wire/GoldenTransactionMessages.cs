@@ -1,5 +1,4 @@
-// The expected encodings of the operations, replies and records of transactions. The rules in the header of GoldenMessages.cs
-// apply.
+// The expected encodings of transaction operations, replies and records. Never edit an existing case (see GoldenMessages.cs).
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Record = Firecloud.Protocol.Model.Record;

@@ -1,5 +1,5 @@
-// The expected encodings of the messages that carry publications, and random instances of them. The rules in the header of
-// GoldenMessages.cs apply.
+// The expected encodings of pub/sub messages, and generators of random instances. Never edit an existing case (see
+// GoldenMessages.cs).
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Tests.Wire;
 
-/// <summary>Generates the configuration records of <see cref="RandomMessages"/>.</summary>
+/// <summary>Generates random cluster configuration records for <see cref="RandomMessages"/>.</summary>
 internal static class RandomConfigurations
 {
     public static ConfigurationRecord Next(Random random, Func<uint> nextEpoch)

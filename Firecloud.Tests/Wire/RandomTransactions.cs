@@ -2,10 +2,12 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Tests.Wire;
 
-/// <summary>Generates random locks and operations of transactions.</summary>
+/// <summary>Generates random transaction locks and transaction operations.</summary>
 internal static class RandomTransactions
 {
-    /// <summary>Returns a lock whose slot version may name a member that the cluster does not have.</summary>
+    /// <summary>
+    /// Returns a random transaction lock. The ballot in the lock may refer to a member that is not in the cluster.
+    /// </summary>
     public static TransactionLock NextLock(Random random, RecordVersion version)
     {
         var ballot = new Ballot((uint)random.Next(1, 4), (ulong)random.Next(), random.Next(Votes.MaxMembers), 1);
@@ -31,7 +33,7 @@ internal static class RandomTransactions
             ),
         };
 
-    // There are few different IDs, so that a Finish often matches an earlier Lock.
+    // Draws from a small set of IDs, so that a random Finish operation often belongs to the same transaction as an earlier Lock.
     private static TransactionId NextId(Random random) =>
         new(random.Next(2) == 0 ? 1 : UInt128.MaxValue, random.Next(2) == 0 ? 0 : ulong.MaxValue);
 }

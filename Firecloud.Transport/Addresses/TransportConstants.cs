@@ -9,7 +9,7 @@ internal static class TransportConstants
     /// <summary>The path of the transport's HOCON configuration section.</summary>
     public const string Section = "akka.remote.firecloud-udp";
 
-    /// <summary>The configuration section of the secrets, which a node shares with its other security settings.</summary>
+    /// <summary>The path of the HOCON section that contains the secrets and the node's other security settings.</summary>
     public const string SecuritySection = "firecloud.security";
 
     /// <summary>The serializer ID that identifies a frame in an Akka.Remote envelope.</summary>

@@ -54,8 +54,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     public ulong Session { get; init; }
 
     /// <summary>
-    /// Gets the sender's ephemeral public key, which is all zeros if no secret is configured. A Retry has no key, and uses the
-    /// field for the source address of the Hello (see HandshakeDatagrams.CreateRetry).
+    /// Gets the sender's ephemeral public key, which is all zeros if no secret is configured. A Retry datagram has no key, and
+    /// reuses this field to report the address from which the Hello arrived (see HandshakeDatagrams.CreateRetry).
     /// </summary>
     public Bytes32 Key { get; init; }
 

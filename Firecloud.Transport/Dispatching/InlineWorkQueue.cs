@@ -50,7 +50,9 @@ internal sealed class InlineWorkQueue
         return true;
     }
 
-    /// <summary>Queues work behind the current work of the calling pool thread, so that no other thread must be woken.</summary>
+    /// <summary>
+    /// Queues work to run on the calling pool thread after its current work, which avoids waking another thread.
+    /// </summary>
     /// <returns>False if the calling thread is not a pool thread that runs inline work.</returns>
     public static bool TryAddOnPool(IRunnable work) => _current == _poolThreadQueue && TryAdd(work);
 

@@ -54,7 +54,10 @@ internal sealed class HandshakeDatagrams(
         };
     }
 
-    /// <summary>Returns the source address at which the sender of a Retry saw the Hello. The port is 0 if it is absent.</summary>
+    /// <summary>
+    /// Returns this node's address as the peer observed it and reported it in a Retry datagram. The port is 0 if the Retry
+    /// contains no address.
+    /// </summary>
     public static PeerKey GetObservedSource(in Hello retry)
     {
         var field = retry.Key;
@@ -66,7 +69,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="hello">The handshake fields to send.</param>
     /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address.</param>
+    /// <param name="key">The destination address as a value type, which is used to look up the peer.</param>
     /// <param name="paths">The paths over which the datagram is sent.</param>
     /// <param name="replyVia">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
@@ -95,7 +98,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="receivedHeader">The header of the received datagram.</param>
     /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address.</param>
+    /// <param name="key">The destination address as a value type, which is used to look up the peer.</param>
     /// <param name="replyVia">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
     public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, PeerKey key, int replyVia)
     {

@@ -19,7 +19,9 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
 {
     private readonly List<UdpAssociationHandle> _unclaimed = [];
 
-    /// <summary>Gets the channel that all handles of the link share.</summary>
+    /// <summary>
+    /// Gets the state that all association handles for this peer share, such as the memory budget and the send pump.
+    /// </summary>
     public AssociationChannel Channel { get; } = new(budget, pump, peer.OnMessageRejected);
 
     /// <summary>Creates the handle for a new association.</summary>

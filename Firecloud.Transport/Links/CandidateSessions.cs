@@ -119,7 +119,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         }
     }
 
-    /// <summary>Discards the candidates that have a client secret and whose address now belongs to a member.</summary>
+    /// <summary>Discards the unconfirmed sessions of clients whose address is now reserved for a cluster member.</summary>
     /// <param name="remote">The peer's IP endpoint.</param>
     public void DiscardClientsAtMemberAddress(IPEndPoint remote)
     {

@@ -179,7 +179,7 @@ public class ClientSecretTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Transport_ends_the_session_of_a_client_when_its_host_name_becomes_a_member()
+    public async Task Transport_ends_a_client_session_when_its_host_name_is_added_to_the_member_list()
     {
         await using var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old)));
         await using var impostor = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));
@@ -193,7 +193,7 @@ public class ClientSecretTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Transport_admits_only_the_members_secret_at_a_reserved_host_name()
+    public async Task Transport_requires_the_cluster_secret_from_a_peer_that_claims_a_reserved_host_name()
     {
         await using var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old)));
         await using var early = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));

@@ -41,7 +41,7 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_on_demand_counts_silence_only_while_an_acknowledgement_is_pending()
+    public void FailureDetector_in_on_demand_mode_counts_silence_only_while_an_acknowledgement_is_pending()
     {
         const long SentAtUs = StartUs + 1_000_000;
         _detector.IsOnDemand = true;
@@ -147,14 +147,14 @@ public class FailureDetectorTests
         _detector.OnAckElicitingSent(StartUs);
         _detector.AllowForLateness(pauseUs: 2_000_000, multiplier: 1, StartUs + 2_010_000);
         Assert.Equal(StartUs + 2_050_000, _detector.DeadlineUs);
-        // A round trip that the receive thread recorded after a pause is not moved into the future.
+        // Compensating for a pause shifts the time of the last round trip forward, but never beyond the current time.
         _detector.OnRoundTrip(hasUnackedPackets: false, StartUs + 5_000_000);
         _detector.AllowForLateness(pauseUs: 2_900_000, multiplier: 1, StartUs + 5_000_000);
         Assert.Equal(StartUs + 5_350_000, _detector.DeadlineUs);
     }
 
     [Fact]
-    public void FailureDetector_stretches_both_timeouts_while_a_process_is_starved()
+    public void FailureDetector_stretches_the_suspicion_and_unreachable_timeouts_while_a_process_is_starved()
     {
         _detector.OnAckElicitingSent(StartUs);
         _detector.AllowForLateness(pauseUs: 0, multiplier: 10, StartUs);

@@ -11,7 +11,8 @@ public sealed class AlarmTests
     public async Task Alarm_wakes_at_each_deadline_that_another_thread_sets_and_when_it_is_turned_off(bool usesKernelTimer)
     {
         var alarm = new Alarm(usesKernelTimer ? KernelTimer.TryCreate() : null);
-        // If a deadline did not shorten the sleep, each round would take a second, and the rounds would exceed this timeout.
+        // If Set failed to wake the waiting thread early, each iteration would take a second, and the loop would exceed this
+        // timeout.
         using var timeout = new CancellationTokenSource(UdpSystem.Timeout);
         for (var round = 0; round < 150; round++)
         {
@@ -27,7 +28,7 @@ public sealed class AlarmTests
         var last = Task.Run(alarm.Wait);
         alarm.TurnOff();
         await last.WaitAsync(timeout.Token);
-        alarm.Set(0); // The disposed timer must not be used.
+        alarm.Set(0); // After TurnOff, Set must not access the disposed timer.
     }
 
     [Theory]

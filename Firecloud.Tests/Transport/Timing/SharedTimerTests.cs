@@ -14,7 +14,7 @@ public sealed class SharedTimerTests
     public SharedTimerTests() => _timer = new SharedTimer(_time);
 
     [Fact]
-    public void SharedTimer_moves_jobs_to_the_nearest_tick_and_then_keeps_their_intervals()
+    public void SharedTimer_aligns_jobs_to_the_nearest_tick_and_then_keeps_their_intervals()
     {
         var first = Repeat(200);
         AdvanceTo(70);
@@ -66,7 +66,7 @@ public sealed class SharedTimerTests
     [InlineData(50)]
     [InlineData(250)]
     [InlineData(2_200)]
-    public void SharedTimer_rejects_a_job_when_its_interval_does_not_fit_the_ticks(int intervalMs) =>
+    public void SharedTimer_rejects_a_job_with_an_unsupported_interval(int intervalMs) =>
         Assert.False(_timer.TryAdd(() => { }, TimeSpan.FromMilliseconds(intervalMs)));
 
     // Starts a repeating job and returns the list that receives the times of its runs.
