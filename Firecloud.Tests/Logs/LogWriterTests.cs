@@ -52,7 +52,7 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogWriter_keeps_audit_entries_up_to_their_own_limit_and_reports_a_loss_without_a_further_line()
+    public void LogWriter_buffers_audit_entries_up_to_a_separate_limit_and_reports_drops_without_waiting_for_a_write()
     {
         using var output = new FakeOutputStream();
         output.Gate.Reset();

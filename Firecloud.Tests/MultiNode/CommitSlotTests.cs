@@ -12,17 +12,17 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests the reserved keys of transactions in a running cluster.</summary>
+/// <summary>Tests the reserved keys in which transactions record their outcome (commit slots) in a running cluster.</summary>
 public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private static readonly Key Slot = TransactionKeys.ForSlot(1);
 
     [Fact]
-    public async Task Slots_move_to_a_new_member_stay_hidden_and_are_deleted_while_the_master_is_down()
+    public async Task Commit_slots_are_copied_to_a_new_member_stay_hidden_and_can_be_deleted_while_the_master_is_down()
     {
         await StartClusterAsync(spares: 1);
         var client = RemoteClient(1, 2);
-        // The commit is hostile, because one of its keys is invalid.
+        // Forge a malicious commit record, whose second write targets a reserved key.
         TransactionWrite[] writes =
         [
             new(new Key("a"), default, Make.Bytes("committed"), ValueKind.String, 0, 0),
@@ -34,7 +34,7 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
         Assert.Equal(RefusalCode.BadRequest, commit.Results[0].Reason);
         await RunAsync(client, Slot, Operation.Put(new CommitRecord(1, writes, null).Encode()));
         await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Put([1]));
-        // The slot version is hostile too, because it names a member that does not exist.
+        // Forge the lock too: its commit slot version refers to a member that does not exist.
         var held = new TransactionLock(new TransactionId(1, 1), Make.Version(1, 1, node: 7), Priority: 1, TimeoutMs: 1);
         await RunAsync(client, new Key("a"), TransactionStep.CreateLock(held, waitPriority: 1));
 
@@ -60,7 +60,7 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public void Range_reads_and_watches_exclude_the_keys_of_transactions_even_when_a_client_names_them()
+    public void Range_reads_and_watches_exclude_internal_transaction_keys_even_when_a_client_requests_them()
     {
         foreach (var key in new[] { Slot, TransactionKeys.ForBackupList(0) })
         {

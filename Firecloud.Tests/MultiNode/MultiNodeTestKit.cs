@@ -107,7 +107,10 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             await Cluster.UntilAsync(node, _ => Cluster.Node(node).ControlPlane is null or { Status: not null });
     }
 
-    /// <summary>Handles a new control system before it joins. Several threads can call this method at once.</summary>
+    /// <summary>
+    /// Called when a node has created its control plane ActorSystem, before that system joins the Akka cluster. Calls can be
+    /// concurrent.
+    /// </summary>
     protected virtual void OnControlSystemCreated(ActorSystem system) { }
 
     /// <summary>Starts the given stopped nodes and attaches a new Akka test probe to each.</summary>

@@ -12,14 +12,14 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests the garbage collection of pages in a running cluster.</summary>
+/// <summary>Tests the garbage collection of B-tree pages, which store large collections, in a running cluster.</summary>
 public sealed class PageCollectionTests(ITestOutputHelper output)
     : MultiNodeTestKit(output, """firecloud.resp { listen = "127.0.0.1:0", allow-flushall = on }""")
 {
     private const string SmallPages = $"{TestCells.FastMoves}\n{FastAntiEntropy}\nfirecloud.limits.value = 512 B";
 
     [Fact]
-    public async Task Pages_are_deleted_after_their_root_is_replaced_in_any_way_and_a_crashed_backup_has_expired()
+    public async Task BTree_pages_are_deleted_once_their_collection_is_gone_and_a_crashed_backup_has_lost_its_lease()
     {
         await StartClusterAsync(SmallPages, onDisk: true);
         await using var redis = await ConnectAsync(1);
@@ -43,7 +43,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Tree_and_its_garbage_survive_a_recovery_and_a_move_to_another_cell()
+    public async Task BTree_and_its_garbage_pages_survive_a_recovery_and_a_move_to_another_cell()
     {
         await StartClusterAsync(SmallPages, spares: 4);
         await Cluster.AddCellAsync(1);
@@ -66,7 +66,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Deleting_a_tree_frees_full_stores()
+    public async Task Deleting_a_large_collection_frees_space_when_the_stores_are_full()
     {
         await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.storage.memory-limit = 1 MiB");
         await using var redis = await ConnectAsync(0);
@@ -80,7 +80,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
     }
 
     [Fact, Trait("Category", "Soak")]
-    public async Task Queue_traffic_leaves_no_unreachable_page_and_does_not_make_pops_more_expensive()
+    public async Task List_pushes_and_pops_leak_no_BTree_pages_and_do_not_make_later_pops_more_expensive()
     {
         var seconds = int.Parse(
             Environment.GetEnvironmentVariable("FIRECLOUD_QUEUE_SECONDS") ?? "600",

@@ -14,13 +14,13 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests how the components of a node treat the keys that store the pages of trees.</summary>
+/// <summary>Tests how a node treats the internal keys that store the B-tree pages of large collections.</summary>
 public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private static readonly Key Page = PageKeys.Create(Make.Key, 1, 1);
 
     [Fact]
-    public async Task Pages_of_any_size_are_available_to_the_client_library_and_hidden_from_users()
+    public async Task BTree_pages_of_any_size_are_available_to_the_client_library_and_hidden_from_users()
     {
         await StartClusterAsync("""firecloud { limits.key = 64 KiB, resp.listen = "127.0.0.1:0" }""");
         await Cluster.StartRespServerAsync(0);
@@ -46,7 +46,12 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Theory, InlineData("k", true, true, true), InlineData("k", false, true, false), InlineData("\0", true, false, false)]
-    public void Caller_needs_the_rights_to_the_key_of_a_page(string prefix, bool isWriter, bool mayGet, bool mayPut)
+    public void Access_to_a_BTree_page_requires_permission_for_its_collection_key(
+        string prefix,
+        bool isWriter,
+        bool mayGet,
+        bool mayPut
+    )
     {
         var caller = new Caller(new("user", isWriter ? AccessLevel.Write : AccessLevel.Read, [Make.Bytes(prefix)]), default);
 
@@ -55,7 +60,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Fact]
-    public void ChangeLog_omits_pages()
+    public void ChangeLog_omits_BTree_pages()
     {
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.Add(Page, StoreFixture.Value(1, "v"));
@@ -65,7 +70,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Fact]
-    public void Owner_neither_keeps_pages_nor_evicts_other_keys_for_them()
+    public void Shard_owner_neither_caches_BTree_pages_nor_evicts_other_keys_for_them()
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 20 }).BecomeOwner();
         owner.Run(1, Make.Put("v"));
@@ -80,7 +85,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public void Owner_throttles_only_tree_commits_and_only_while_garbage_collection_is_behind(bool isBehind)
+    public void Owner_throttles_only_BTree_commits_and_only_while_garbage_collection_is_behind(bool isBehind)
     {
         var context = new OwnerHarness().Proposer.Context;
         for (var nowMs = 0; nowMs < 6000; nowMs++)
@@ -101,7 +106,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
     }
 
     [Fact]
-    public void Scan_reads_one_page_per_leaf_and_all_keys_around_the_pages()
+    public void Scan_reads_all_ordinary_keys_but_only_one_BTree_page_per_Merkle_tree_leaf()
     {
         using var store = new MemoryRecordStore(1, 4);
         Key[] keys = [.. Enumerable.Range(0, 200).Select(i => new Key(i % 2 == 0 ? $"\0{i}" : $"{i}"))];

@@ -60,7 +60,7 @@ public sealed class RangeIndexTests(ITestOutputHelper output) : MultiNodeTestKit
         return Cluster.Node(node).ReadRangeAsync(request, User, CancellationToken.None).WaitAsync(2 * Timeout);
     }
 
-    // Reads all keys in both directions. Each page is read at the next of the given nodes.
+    // Reads all keys in ascending and descending order. Successive page requests rotate through the given nodes.
     private async Task ExpectRangeAsync(params int[] nodes)
     {
         var expected = Enumerable.Range(DeletedKeys, Keys - DeletedKeys).Select(i => $"key-{i} value {i}");

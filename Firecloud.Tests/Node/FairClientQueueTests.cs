@@ -83,7 +83,7 @@ public class FairClientQueueTests
     {
         public Caller Caller => new(AccessPolicy.Member, new Requester(Path.Address, principal, IsTrusted: false));
 
-        // Each client claims another host name, which must not affect its share.
+        // Each client claims a different host name, which must not affect its share of the queue.
         public override ActorPath Path { get; } =
             new RootActorPath(new Address("akka.udp", "client", $"{principal}-{port}", port)) / "user" / "client";
 

@@ -20,7 +20,10 @@ public sealed class ContractFixture : IAsyncLifetime
 {
     public static readonly TimeSpan Deadline = TimeSpan.FromSeconds(30);
 
-    /// <summary>Names that contain, resemble or escape each other, the separators of keys, or hash tags.</summary>
+    /// <summary>
+    /// Names that could collide if they were escaped incorrectly: near-duplicates, prefixes of each other, and names with key
+    /// separators or Redis hash tags.
+    /// </summary>
     public static readonly string[] HostileNames =
     [
         .. "a|A|ab|a/|a/b|a/e/|a:|a:1|a%2F|a%|a\\|a}|a%7D|a}/|{a}|{}|}|*|a |a\0|a\n|a/0000000000000000001".Split('|'),
@@ -69,14 +72,16 @@ public sealed class ContractFixture : IAsyncLifetime
                 .AddHocon("akka { loglevel = off, stdout-loglevel = off }", HoconAddMode.Prepend);
     }
 
-    /// <summary>A payload whose serializer keeps <paramref name="Manifest"/> only in the manifest.</summary>
+    /// <summary>
+    /// A payload whose <paramref name="Manifest"/> is stored as the serializer manifest, not in the serialized bytes.
+    /// </summary>
     internal sealed record Note(string Text, string Manifest = "v1")
     {
         public static readonly Note Unwritable = new("unwritable");
         public static readonly Note Unreadable = new("unreadable");
     }
 
-    /// <summary>An event that its adapter tags, and splits into its items when it is read.</summary>
+    /// <summary>An event that the event adapter tags on write and splits into one event per item on read.</summary>
     internal sealed record Basket(string Tag, params string[] Items);
 
     internal sealed record StoredBasket(string[] Items);
@@ -105,7 +110,9 @@ public sealed class ContractFixture : IAsyncLifetime
         public FirecloudReadJournal Queries =>
             PersistenceQuery.Get(system).ReadJournalFor<FirecloudReadJournal>(FirecloudReadJournal.Identifier);
 
-        /// <summary>Sends a batch of atomic writes. Returns a letter for each event: stored, rejected or failed.</summary>
+        /// <summary>
+        /// Sends a batch of atomic writes. Returns one letter per event: s (stored), r (rejected) or f (failed).
+        /// </summary>
         public async Task<string> WriteAsync(string id, long first, params object[][] writes)
         {
             var (receiver, responses) = CreateReceiver();

@@ -20,7 +20,12 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     [InlineData(1, 4, 0, "[] 4")]
     [InlineData(3, 2, 9, "[] 4")]
     [InlineData(5, 9, 9, "[] 4")]
-    public async Task Replay_respects_its_bounds_and_reports_the_highest_number(long from, long to, long max, string expected)
+    public async Task Replay_respects_its_bounds_and_reports_the_highest_sequence_number(
+        long from,
+        long to,
+        long max,
+        string expected
+    )
     {
         await _first.StoreAsync(_id, 1, ["a"], ["b", "c", "d"]);
         Assert.Equal(expected, $"{await _second.ReplayAsync(_id, from, to, max)}");
@@ -117,14 +122,14 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Batch_may_exceed_the_size_of_a_transaction()
+    public async Task Write_batch_may_exceed_the_transaction_size_limit()
     {
         await _first.StoreAsync(_id, 1, [new byte[800_000]], [new byte[800_000]], [new byte[800_000]]);
         Assert.Equal(3, (await _second.ReplayAsync(_id)).Events.Count);
     }
 
     [Fact]
-    public async Task Only_one_of_two_concurrent_incarnations_writes()
+    public async Task Only_one_of_two_concurrent_actor_incarnations_can_write()
     {
         var outcomes = await Task.WhenAll(_first.WriteAsync(_id, 1, ["a", "a"]), _second.WriteAsync(_id, 1, ["b", "b"]));
         Assert.Equal(["ff", "ss"], outcomes.Order());
@@ -162,7 +167,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Unknown_outcome_is_resolved(bool applied)
+    public async Task Journal_resolves_a_write_with_an_unknown_outcome(bool applied)
     {
         await _first.StoreAsync(_id, 1, ["a"]);
         fixture.Cluster.MakeWriteOutcomesUnknown(applied, count: 1);

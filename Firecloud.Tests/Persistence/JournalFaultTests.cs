@@ -15,7 +15,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Persistence;
 
-/// <summary>Runs persistent actors and live queries with rival incarnations, rejected events and outages.</summary>
+/// <summary>Tests persistent actors and live queries under competing actor incarnations, rejected events and outages.</summary>
 public sealed class JournalFaultTests : IAsyncLifetime
 {
     private const string Prefix = "my \"app\"/";

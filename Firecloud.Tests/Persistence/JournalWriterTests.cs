@@ -9,7 +9,7 @@ using Body = System.Func<Firecloud.Client.ITransaction, System.Threading.Tasks.T
 
 namespace Firecloud.Tests.Persistence;
 
-/// <summary>Places failures and competing writes at exact points of the journal's transactions.</summary>
+/// <summary>Tests the journal writer by injecting failures and competing writes at exact points in its transactions.</summary>
 public sealed class JournalWriterTests : IAsyncLifetime
 {
     private static readonly PersistenceSettings Settings = new(
@@ -91,7 +91,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Write_fails_if_a_rival_commits_after_the_head_was_read()
+    public async Task Write_fails_if_another_writer_commits_after_the_head_record_was_read()
     {
         var writer = CreateOvertakenWriter(() => AppendAsync(_rival, "a", 1, "rival"));
         await Assert.ThrowsAsync<JournalConflictException>(() => AppendAsync(writer, "a", 1, "own"));
@@ -99,7 +99,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Offsets_follow_the_commit_order_if_a_rival_commits_after_the_counter_was_read()
+    public async Task Offsets_follow_the_commit_order_if_another_writer_commits_after_the_tag_counter_was_read()
     {
         var writer = CreateOvertakenWriter(async () =>
         {
@@ -111,7 +111,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Write_commits_although_its_tag_counter_changes_whenever_it_is_unlocked()
+    public async Task Write_is_not_starved_by_a_client_that_keeps_incrementing_the_same_tag_counter()
     {
         List<Task> increments = [];
         await AppendAsync(new JournalWriter(Intercept(RunAsync), Settings), "a", 1, "own");
@@ -177,7 +177,7 @@ public sealed class JournalWriterTests : IAsyncLifetime
         return writer.AppendAsync(new Append(id, sequenceNr - 1, events, size), _limits, default);
     }
 
-    // Delays the first write until the others are waiting, so that those form one group.
+    // Blocks the first write until the other writes are queued, so that the writer batches the queued writes together.
     private async Task AppendGroupAsync()
     {
         var gate = new TaskCompletionSource();

@@ -9,7 +9,7 @@ using static Firecloud.Tests.Persistence.ContractFixture;
 
 namespace Firecloud.Tests.Persistence;
 
-/// <summary>The contract of the Akka.Persistence queries, which run at another node than the writes.</summary>
+/// <summary>Tests the Akka.Persistence query contract. One node writes the events, and another node queries them.</summary>
 public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<ContractFixture>
 {
     private readonly string _id = Guid.NewGuid().ToString();
@@ -29,7 +29,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     [InlineData(2, 2, "b")]
     [InlineData(3, 2, "")]
     [InlineData(0, 0, "")]
-    public async Task Events_by_ID_complete_at_their_inclusive_bound(long from, long to, string expected)
+    public async Task Query_by_persistence_ID_completes_at_its_inclusive_upper_bound(long from, long to, string expected)
     {
         await _writer.StoreAsync(_id, 1, ["a"], ["b"], ["c"]);
         Assert.Equal(expected, await FormatAsync(_queries.CurrentEventsByPersistenceId(_id, from, to)));
@@ -37,7 +37,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Live_events_by_ID_continue_across_a_rejected_event()
+    public async Task Live_query_by_persistence_ID_continues_past_a_rejected_event()
     {
         await _writer.StoreAsync(_id, 1, ["a"]);
         var next = Start(_queries.EventsByPersistenceId(_id, 0, 3));
@@ -48,7 +48,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Live_IDs_include_a_new_ID_that_sorts_first_and_repeat_none()
+    public async Task Live_persistence_ID_query_emits_each_ID_once_including_a_new_ID_that_sorts_first()
     {
         await _writer.StoreAsync($"z{_id}", 1, ["a"]);
         var next = Start(_queries.PersistenceIds().Where(id => id.EndsWith(_id, StringComparison.Ordinal)).Take(2));
@@ -75,7 +75,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Events_by_tag_resume_after_each_offset()
+    public async Task Query_by_tag_can_resume_from_every_offset()
     {
         await _writer.StoreAsync(_id, 1, [Tag("a"), "untagged", new Tagged("b", [_tag, "other"])], [Tag("c")]);
         var all = await RunAsync(_queries.CurrentEventsByTag(_tag, Offset.NoOffset()));
@@ -89,7 +89,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Events_by_tag_skip_nothing_while_two_nodes_write_and_the_reader_restarts()
+    public async Task Query_by_tag_skips_no_event_while_two_nodes_write_and_the_reader_restarts()
     {
         var writing = Task.WhenAll(
             Enumerable
@@ -132,7 +132,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Events_by_tag_skip_no_part_of_a_split_event_when_they_resume()
+    public async Task Resumed_query_by_tag_skips_no_part_of_an_event_that_an_adapter_has_split()
     {
         await _writer.StoreAsync(_id, 1, [Tag("x"), new Basket(_tag, "a", "b")]);
         var all = await RunAsync(_queries.CurrentEventsByTag(_tag, Offset.NoOffset()));

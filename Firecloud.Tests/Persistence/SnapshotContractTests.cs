@@ -14,7 +14,7 @@ namespace Firecloud.Tests.Persistence;
 /// <summary>The contract of an Akka.Persistence snapshot store, and its behavior when operations overlap or stop.</summary>
 public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixture<ContractFixture>
 {
-    // With this value size, the old and the new snapshot each have a root and five chunks.
+    // With this value size limit, each of the two test snapshots is split into a root record and five chunks.
     private const int ValueBytes = 32;
     private static readonly byte[] Old = RandomNumberGenerator.GetBytes(170);
     private static readonly byte[] New = RandomNumberGenerator.GetBytes(170);
@@ -44,7 +44,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     [Fact]
-    public async Task Save_replaces_the_snapshot_with_the_same_number_and_keeps_metadata_and_manifest()
+    public async Task Save_replaces_the_snapshot_with_the_same_sequence_number_and_keeps_metadata_and_manifest()
     {
         Assert.Null(await LoadAsync());
         await SaveAsync(0, "first");
@@ -53,7 +53,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     [Fact]
-    public async Task Delete_by_metadata_spares_a_later_snapshot_unless_it_has_no_timestamp()
+    public async Task Delete_by_metadata_keeps_a_newer_snapshot_unless_the_request_has_no_timestamp()
     {
         await SaveAsync(1, "a");
         await SaveAsync(2, "b", time: 2);
@@ -83,7 +83,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     [Fact]
-    public async Task Failed_save_does_not_delete_the_only_snapshot_with_its_number()
+    public async Task Failed_save_does_not_delete_the_only_snapshot_with_the_same_sequence_number()
     {
         await SaveAsync(1, "a");
         await fixture.First.RequestAsync<SaveSnapshotFailure>(new SaveSnapshot(new(_id, 1, Time(2)), Note.Unwritable));
@@ -113,7 +113,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     [Fact]
-    public Task Crash_at_any_step_leaves_a_complete_snapshot_and_chunks_that_the_next_save_deletes() =>
+    public Task Crash_during_a_save_leaves_a_complete_snapshot_and_the_next_save_deletes_orphaned_chunks() =>
         InterruptEachCallAsync(
             snapshots => snapshots.SaveAsync(1, Time(1), New, ValueBytes),
             _ => throw new InvalidOperationException("The node has crashed.")
@@ -224,7 +224,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
             )
         ).Snapshot;
 
-    /// <summary>A client that runs a function before each call. It supports the methods that return a task.</summary>
+    /// <summary>A client proxy that runs a callback before each call. Only methods that return a task are supported.</summary>
     public class InterceptedClient : DispatchProxy
     {
         private IFirecloudClient _inner = null!;

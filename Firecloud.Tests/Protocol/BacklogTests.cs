@@ -42,7 +42,7 @@ public class BacklogTests
     }
 
     [Fact]
-    public void Throttle_spares_other_writes_renewals_locks_and_occasional_writers()
+    public void Expiration_throttling_exempts_non_expiring_writes_renewals_locks_and_occasional_writers()
     {
         var (session, heavy) = (new Key("session"), Flow.Local);
         _cluster.Call(0, session, Expiring with { ExpiresAt = 60_000, IsLease = true });
@@ -85,7 +85,10 @@ public class BacklogTests
     }
 
     [Theory, InlineData(30, false), InlineData(70, true)]
-    public void New_commit_slots_are_throttled_when_a_cleanup_outlasts_its_interval(int seconds, bool isThrottled)
+    public void Commit_slot_creation_is_throttled_when_deleting_old_slots_takes_longer_than_the_cleanup_interval(
+        int seconds,
+        bool isThrottled
+    )
     {
         for (var second = 1u; second <= seconds; second++)
         {
@@ -119,7 +122,7 @@ public class BacklogTests
     }
 
     [Fact]
-    public void Next_owner_continues_a_mass_expiration_and_tombstones_are_purged_when_the_member_returns()
+    public void New_shard_owner_resumes_a_mass_expiration_and_tombstones_are_purged_when_the_old_owner_returns()
     {
         _cluster = Create(Limits with { Proposer = Limits.Proposer with { MaxRetransmitBacklog = 100 } });
         Write(Make.Put("v") with { ExpiresAt = StartMs + 1000 }, concurrency: 1500, untilMs: 0);
@@ -136,7 +139,7 @@ public class BacklogTests
     }
 
     [Fact]
-    public void Deletes_cause_neither_delays_nor_reports_while_a_member_is_down()
+    public void Deletes_trigger_neither_throttling_nor_tombstone_cleanup_requests_while_a_member_is_down()
     {
         _cluster.FailMember(3);
         Write(Operation.Delete(), concurrency: 10, untilMs: 8000);
@@ -150,7 +153,7 @@ public class BacklogTests
     }
 
     [Fact]
-    public void Expiration_continues_while_the_writes_for_a_failed_member_fill_the_backlog()
+    public void Expiration_continues_while_writes_for_a_failed_member_fill_the_retransmit_backlog()
     {
         _cluster = Create(Limits with { Proposer = Limits.Proposer with { MaxMemoryBytes = 400_000 } });
         _cluster.FailMember(3);

@@ -61,7 +61,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void BatchWindow_ignores_slow_responses_until_the_last_fast_response_is_two_periods_old()
+    public void BatchWindow_grows_after_slow_responses_only_if_no_recent_response_was_fast()
     {
         var window = new BatchWindow(1);
         Exchange(window, sentMs: 0, responseMs: 0);
@@ -178,7 +178,7 @@ public sealed class BatchWindowTests
         Assert.True(window.Poll(sentMs + responseMs));
     }
 
-    // Sends batches until the window closes, and returns their number.
+    // Sends batches until the in-flight limit is reached, and returns the number of batches sent.
     private static int Fill(BatchWindow window, long nowMs)
     {
         var count = 0;

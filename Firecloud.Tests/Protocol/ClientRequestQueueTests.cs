@@ -6,7 +6,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Tests a coordinator that forwards every request of its clients, and whose window holds one request.</summary>
+/// <summary>
+/// Tests how a coordinator queues client requests. The coordinator forwards every request to the shard owner, and its in-flight
+/// limit admits one request at a time.
+/// </summary>
 public sealed class ClientRequestQueueTests
 {
     private const long StartMs = 100_000;
@@ -17,7 +20,7 @@ public sealed class ClientRequestQueueTests
     private ulong _serial;
 
     [Fact]
-    public void Forwarded_request_holds_the_window_until_its_reply_is_relayed()
+    public void Forwarded_request_counts_towards_the_in_flight_limit_until_its_reply_is_relayed()
     {
         Send(1);
         Send(2);
@@ -29,7 +32,7 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
-    public void Forwarded_request_releases_the_window_when_its_owner_is_lost()
+    public void Forwarded_request_stops_counting_as_in_flight_when_the_shard_owner_is_lost()
     {
         Send(1);
         TakeForwarded();
@@ -38,7 +41,7 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
-    public void Forwarded_request_releases_the_window_when_its_reply_is_overdue()
+    public void Forwarded_request_stops_counting_as_in_flight_when_its_reply_is_overdue()
     {
         Send(1);
         TakeForwarded();
@@ -52,7 +55,7 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
-    public void Copy_of_a_forwarded_attempt_is_dropped_while_the_original_is_in_flight()
+    public void Duplicate_of_a_forwarded_request_is_dropped_while_the_original_is_in_flight()
     {
         _node = CreateNode(windowBytes: 10_000);
         Send(1);
@@ -77,7 +80,7 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
-    public void Request_that_must_not_wait_starts_when_it_is_larger_than_the_unused_reserve()
+    public void NoWait_request_starts_even_if_it_exceeds_the_remaining_capacity_reserved_for_its_principal()
     {
         _node = CreateNode(windowBytes: 320);
         Send(1);
@@ -110,7 +113,7 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
-    public void Requests_from_another_cell_wait_for_the_window_and_their_principals_take_turns()
+    public void Requests_from_another_cell_queue_at_the_in_flight_limit_and_start_round_robin_by_principal()
     {
         var member = new Requester("address", Principal: null, IsTrusted: true) { IsOfOtherCell = true };
         for (var number = 1ul; number <= 5; number++)

@@ -220,7 +220,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Coordinator_keeps_its_shards_through_longer_pauses_while_starved()
+    public void Coordinator_tolerates_longer_pauses_before_releasing_its_shards_under_CPU_starvation()
     {
         var node = CreateNode(0);
         node.Gateway.TimeoutMultiplier = 4;

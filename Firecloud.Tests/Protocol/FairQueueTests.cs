@@ -8,7 +8,7 @@ public sealed class FairQueueTests
     private readonly FairQueue<char> _queue = new();
 
     [Fact]
-    public void Queue_gives_principals_equal_turns_when_one_has_more_flows()
+    public void Queue_serves_principals_equally_even_if_one_has_more_request_flows()
     {
         Enqueue(new Flow("many"), "aa");
         Enqueue(new Flow("many"), "bb");

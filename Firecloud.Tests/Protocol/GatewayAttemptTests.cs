@@ -216,7 +216,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_waits_twice_as_long_for_an_attempt_while_starved()
+    public void Gateway_doubles_the_attempt_timeout_under_CPU_starvation()
     {
         _bench.Gateway.TimeoutMultiplier = 16;
         _bench.AnnounceBallot();

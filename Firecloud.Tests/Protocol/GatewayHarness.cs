@@ -28,7 +28,9 @@ internal sealed class GatewayHarness
         return call;
     }
 
-    /// <summary>Announces a ballot of member 0, without which the first attempt of a write cannot execute.</summary>
+    /// <summary>
+    /// Announces member 0's ballot to the gateway. A write's first attempt cannot execute without a known ballot.
+    /// </summary>
     public void AnnounceBallot() => Gateway.OnAnnouncement(0, new Announcement(0, Make.Ballot(4), RecordVersion.None));
 
     public void AdvanceTime(int ms) => Gateway.OnTick(NowMs += ms);

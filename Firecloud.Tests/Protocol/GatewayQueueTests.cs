@@ -8,7 +8,7 @@ using static Firecloud.Tests.Protocol.GatewayHarness;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Tests a gateway whose window holds one request.</summary>
+/// <summary>Tests request queueing in a gateway whose in-flight limit admits one request at a time.</summary>
 public sealed class GatewayQueueTests
 {
     private readonly GatewayHarness _harness = new(limits: Limits with { WindowBytes = 1, MaxPending = 10 });
@@ -49,7 +49,7 @@ public sealed class GatewayQueueTests
     }
 
     [Fact]
-    public void Full_gateway_serves_a_principal_that_has_not_filled_it()
+    public void Gateway_serves_other_principals_when_one_principal_has_filled_its_queue()
     {
         for (var i = 0; i < 10; i++)
             Submit();
@@ -61,14 +61,14 @@ public sealed class GatewayQueueTests
     }
 
     [Theory, InlineData(999, true), InlineData(1000, false)]
-    public void Client_sets_NoWait_when_less_than_an_attempt_timeout_remains(int timeoutMs, bool expected)
+    public void Client_sets_the_NoWait_flag_when_the_remaining_time_is_below_the_attempt_timeout(int timeoutMs, bool expected)
     {
         Submit(timeoutMs: timeoutMs);
         Assert.Equal(expected, _harness.TakeSingleRequest().Request.Mode.HasFlag(RequestMode.NoWait));
     }
 
     [Fact]
-    public void Busy_reply_near_the_deadline_refuses_the_request()
+    public void Gateway_refuses_a_request_that_gets_a_Busy_reply_near_its_deadline()
     {
         var call = Submit(timeoutMs: 1000);
         _harness.AdvanceTime(600);
@@ -91,7 +91,7 @@ public sealed class GatewayQueueTests
     [Fact]
     public void Full_gateway_admits_an_urgent_request()
     {
-        // The urgent request may remove the lock for which all other requests are waiting.
+        // Fill the queue. An urgent request must still be admitted, because it may release a lock that blocks all the others.
         for (var i = 0; i < 10; i++)
             Submit();
         AssertRefused(Submit(), RefusalCode.Busy);

@@ -241,7 +241,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_waits_longer_for_a_quorum_while_starved()
+    public void Gateway_waits_longer_for_a_quorum_under_CPU_starvation()
     {
         var bench = new GatewayHarness(self: 0);
         bench.Gateway.TimeoutMultiplier = 4;

@@ -17,7 +17,7 @@ public sealed class HashTagTests
     [InlineData("}{a}", "a")]
     [InlineData("{", "{")]
     [InlineData("plain", "plain")]
-    public void Key_and_lock_select_their_shard_by_the_rule_of_Redis(string name, string hashed)
+    public void Keys_and_lock_names_are_sharded_by_the_Redis_hash_tag_rule(string name, string hashed)
     {
         var expected = (uint)(XxHash3.HashToUInt64(Make.Bytes(hashed)) >> 32);
         Assert.Equal(expected, new Key(name).ShardHash);
@@ -25,7 +25,7 @@ public sealed class HashTagTests
     }
 
     [Fact]
-    public void Keys_with_one_tag_spread_over_the_leaves_and_have_distinct_hashes()
+    public void Keys_with_the_same_hash_tag_spread_over_Merkle_tree_leaves_and_have_distinct_hashes()
     {
         var keys = Enumerable.Range(0, 100_000).Select(i => new Key($"{{tag}}{i}")).ToArray();
         Assert.Single(keys.DistinctBy(key => key.Shard(65536)));

@@ -1,4 +1,4 @@
-// Tests that large requests are paced only while another principal sends small requests to some member.
+// Tests that one principal's large requests are throttled only while another principal is sending small requests to any member.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
@@ -16,7 +16,7 @@ public class LargeRequestPacerTests
     private readonly Flow _light = new("light");
 
     [Fact]
-    public void Pacer_does_not_delay_a_principal_when_only_the_node_itself_has_other_work()
+    public void Pacer_does_not_delay_large_requests_that_compete_only_with_internal_work()
     {
         foreach (var flow in new[] { new Flow("heavy"), Flow.Internal, Flow.Watches })
             _pacer.OnStarted(flow, Small);
@@ -25,7 +25,7 @@ public class LargeRequestPacerTests
     }
 
     [Fact]
-    public void Scheduler_starts_one_large_request_at_a_time_and_pauses_for_its_duration_when_another_principal_is_active()
+    public void Scheduler_pauses_after_each_large_request_for_as_long_as_it_ran_when_another_principal_is_active()
     {
         var scheduler = new RequestScheduler<PendingRequest>(long.MaxValue, 4096, null, _pacer);
         var (first, second) = (Put("a", _heavy, Large), Put("b", _heavy, Large));

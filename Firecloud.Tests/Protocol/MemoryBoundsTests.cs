@@ -61,7 +61,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Owner_replies_Busy_and_does_not_execute_when_updates_that_waited_for_a_Prepare_fill_the_memory()
+    public void Owner_rejects_updates_queued_behind_a_Prepare_as_Busy_once_their_values_exhaust_its_memory_budget()
     {
         var append = Operation.FromUpdate(new Update { Change = UpdateChange.Append }, [1]);
         _owner.Submit(1, Operation.FromUpdate(new Update { Change = UpdateChange.SetRange, Offset = ValueLength }, [1]));

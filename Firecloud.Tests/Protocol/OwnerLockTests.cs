@@ -1,4 +1,4 @@
-// Tests how a shard owner, a coordinator and a gateway treat requests that meet a transaction lock.
+// Tests how a shard owner, a coordinator and a gateway handle requests for a key that a transaction has locked.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -20,7 +20,7 @@ public sealed class OwnerLockTests
     private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
     [Fact]
-    public void Owner_serves_waiting_requests_in_arrival_order_and_then_the_oldest_transaction()
+    public void Unlocking_a_key_serves_plain_requests_in_arrival_order_and_then_the_oldest_waiting_transaction()
     {
         _owner.Run(1, Lock(Holder));
         Operation[] waiting = [Lock(50), Get, Lock(20), Make.Put("put"), Get, Lock(70, TransactionStep.AlwaysWaits)];
@@ -41,7 +41,7 @@ public sealed class OwnerLockTests
     }
 
     [Theory, InlineData(Holder), InlineData(Holder + 1)]
-    public void Owner_reports_a_conflict_to_a_transaction_that_is_not_older_than_the_holder(int priority)
+    public void Owner_reports_a_conflict_to_a_transaction_that_is_not_older_than_the_lock_holder(int priority)
     {
         _owner.Run(1, Lock(Holder));
 
@@ -86,7 +86,10 @@ public sealed class OwnerLockTests
     }
 
     [Theory, InlineData(320, 10), InlineData(100_000, 32)]
-    public void Owner_lets_a_principal_wait_when_another_has_filled_the_table_or_the_queue(int limit, int admitted)
+    public void Owner_lets_a_request_wait_for_a_lock_even_if_another_principal_has_reached_the_waiter_limit(
+        int limit,
+        int admitted
+    )
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = limit }).BecomeOwner();
         owner.Run(1, Lock(Holder));
@@ -117,7 +120,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Resolver_starts_the_resolution_of_a_principal_when_another_has_a_backlog()
+    public void LockResolver_does_not_starve_one_principal_when_another_has_a_backlog_of_overdue_locks()
     {
         var harness = new GatewayHarness(
             limits: GatewayHarness.Limits with
@@ -146,10 +149,7 @@ public sealed class OwnerLockTests
     }
 
     [Theory, InlineData(249, 0), InlineData(250, 1)]
-    public void Owner_resolves_a_lock_only_if_it_is_overdue_when_requests_for_another_key_fill_the_wait_table(
-        int ageMs,
-        int resolved
-    )
+    public void Owner_with_a_full_lock_wait_table_starts_resolving_a_blocking_lock_only_if_it_is_overdue(int ageMs, int resolved)
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
         var other = new Key("other");
@@ -201,7 +201,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Gateway_frees_the_window_and_the_batch_window_when_a_request_waits_for_a_lock()
+    public void Gateway_does_not_count_a_request_that_waits_for_a_lock_towards_its_in_flight_limits()
     {
         var harness = new GatewayHarness(
             limits: GatewayHarness.Limits with
@@ -228,7 +228,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Coordinator_frees_the_window_and_relays_both_replies_when_a_forwarded_request_waits_for_a_lock()
+    public void Forwarded_request_that_waits_for_a_lock_frees_in_flight_capacity_and_has_both_replies_relayed()
     {
         var limits = new CoordinatorLimits(
             GatewayHarness.Limits with
@@ -277,7 +277,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Watch_reports_a_commit_once_with_the_version_of_its_lock_and_ignores_a_later_abort()
+    public void Watch_reports_a_committed_transaction_once_with_the_lock_version_and_ignores_an_aborted_one()
     {
         var reader = new ChangedKeyReader(new WatchLimits(1 << 20), Rules.Protocol.Watches);
         var locked = _owner.Run(1, Lock(Holder));
@@ -293,7 +293,7 @@ public sealed class OwnerLockTests
     }
 
     [Fact]
-    public void Watch_reports_neither_a_value_nor_an_expiration_when_the_lock_of_an_absent_key_is_aborted()
+    public void Watch_reports_no_value_or_expiration_when_a_transaction_locks_an_absent_key_and_then_aborts()
     {
         var reader = new ChangedKeyReader(new WatchLimits(1 << 20), Rules.Protocol.Watches);
         var locked = _owner.Run(1, Lock(Holder));

@@ -338,7 +338,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Owner_retransmits_a_call_to_members_whose_responses_no_longer_count()
+    public void Owner_retransmits_a_request_to_members_that_lost_their_state_after_responding()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(1, Operation.Get);

@@ -36,7 +36,7 @@ public class PacerTests
     }
 
     [Fact]
-    public void Limit_is_lifted_soon_after_the_load_has_ended()
+    public void Bulk_work_is_no_longer_throttled_soon_after_the_client_load_ends()
     {
         MeasureShare(requestsPerSecond: 100_000);
         MeasureShare(requestsPerSecond: 0, seconds: 5);
@@ -44,7 +44,7 @@ public class PacerTests
     }
 
     [Fact]
-    public void Replica_under_load_delays_bulk_pages_but_not_the_pages_of_clients()
+    public void Replica_under_load_delays_bulk_range_reads_but_not_ordinary_range_reads()
     {
         var store = new MemoryRecordStore(1, 4) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
         var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)) { NowMicros = () => _nowMicros += 10_000 };
@@ -67,7 +67,7 @@ public class PacerTests
     }
 
     [Fact]
-    public void Bulk_reads_that_wait_for_paced_pages_do_not_delay_other_range_reads()
+    public void Throttled_bulk_reads_do_not_delay_other_range_reads()
     {
         var ranges = new RangeHarness();
         for (var i = 0; i < 10; i++)

@@ -92,7 +92,7 @@ public sealed class PublishOutboxTests
     }
 
     [Fact]
-    public async Task Restarted_member_receives_new_messages_but_not_one_that_it_may_have_delivered()
+    public async Task Restarted_member_receives_new_messages_but_none_that_it_may_have_delivered_before_the_restart()
     {
         Publish("ann", "first");
         await DrainAsync();
@@ -114,7 +114,7 @@ public sealed class PublishOutboxTests
     [InlineData("suspected")]
     [InlineData("unreachable")]
     [InlineData("overdue")]
-    public async Task Publisher_does_not_wait_for_a_failing_member_which_receives_the_messages_later(string failure)
+    public async Task Publisher_does_not_wait_for_an_unresponsive_member_and_delivers_its_messages_later(string failure)
     {
         var first = Publish("ann", "a");
         if (failure == "overdue")
@@ -130,7 +130,7 @@ public sealed class PublishOutboxTests
     }
 
     [Fact]
-    public async Task Publisher_waits_for_a_member_while_it_delivers_a_batch_slowly_but_not_after_it_has_become_silent()
+    public async Task Publisher_waits_for_a_slow_member_but_not_for_one_that_has_stopped_responding()
     {
         _inbox = new PublishInbox((_, _, _) => new TaskCompletionSource<int[]>().Task);
         var publication = Publish("ann", "a");
@@ -159,7 +159,7 @@ public sealed class PublishOutboxTests
     }
 
     [Theory, InlineData(false, 1), InlineData(true, 0)]
-    public async Task Member_learns_once_of_discarded_messages_unless_it_has_restarted_since(bool restarts, int reports)
+    public async Task Member_is_notified_once_of_discarded_messages_unless_it_has_since_restarted(bool restarts, int reports)
     {
         _outbox.SetView([0], [], _now);
         Publish("ann", "lost");
@@ -187,7 +187,7 @@ public sealed class PublishOutboxTests
     [Theory]
     [InlineData("01 01 01AA")]
     [InlineData("81808004 00 01AA")]
-    public void Codec_rejects_a_part_outside_its_message_and_an_oversized_message(string part)
+    public void Codec_rejects_an_out_of_bounds_message_part_and_an_oversized_message(string part)
     {
         var hex = $"012E 0000000000000000 00 00 0700000000000000 01 0900000000000000 00 01 00 {part}";
         var frame = Convert.FromHexString(hex.Replace(" ", "", StringComparison.Ordinal));
@@ -195,7 +195,7 @@ public sealed class PublishOutboxTests
         Assert.Contains("does not fit", error.Message, StringComparison.Ordinal);
     }
 
-    // The receiver reports the length of each payload as its number of receivers.
+    // Replaces the receiving member's inbox. The new inbox reports each payload's length as that message's receiver count.
     private void RestartReceiver()
     {
         (_boot, _startedMs) = (_boot + 1, _now);

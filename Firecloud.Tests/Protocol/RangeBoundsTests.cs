@@ -68,7 +68,7 @@ public class RangeBoundsTests
     }
 
     [Fact]
-    public void Scope_yields_each_allowed_key_once_and_in_order() =>
+    public void RangeScope_yields_each_allowed_key_once_and_in_order() =>
         Gen.Select(Bounds.Array[0, 4], Intervals, Gen.Bool)
             .Sample(
                 (prefixes, interval, isReverse) =>
@@ -82,7 +82,7 @@ public class RangeBoundsTests
             );
 
     [Theory, InlineData(""), InlineData("\0"), InlineData("\0firecloud\0"), InlineData("\0firecloud\0lock")]
-    public void Scope_excludes_the_reserved_keys_whatever_its_prefix_is(string prefix) =>
+    public void RangeScope_excludes_the_reserved_keys_for_any_prefix(string prefix) =>
         Assert.All(GetParts(new RangeScope([Make.Bytes(prefix)]), KeyInterval.All, false), part =>
             Assert.Null(part.Intersect(ReservedKeys.Interval))
         );

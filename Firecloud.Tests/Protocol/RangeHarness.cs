@@ -40,10 +40,10 @@ internal sealed class RangeHarness
     /// <summary>Gets the number of records that the stores have returned in pages.</summary>
     public int RecordsRead { get; private set; }
 
-    /// <summary>Gets the values that gets return. A get of any other key finds no value.</summary>
+    /// <summary>Gets the values that the fake shard owner returns for single-key reads. All other keys are absent.</summary>
     public Dictionary<string, string> OwnerValues { get; } = [];
 
-    /// <summary>Gets the keys that were read with a get.</summary>
+    /// <summary>Gets the keys for which the range reader fell back to a single-key read.</summary>
     public List<string> KeysOfGets { get; } = [];
 
     public static RangeRequest Request(int limit = int.MaxValue) => new(Prefix, limit, TimeoutMs) { WithValues = true };

@@ -32,7 +32,7 @@ public class RangeMergeTests
                     ];
                     for (var i = 0; i < 40; i++)
                     {
-                        // Large values make the pages of the members end at different keys.
+                        // Large values make each member's result page end at a different key.
                         var (key, value) = ($"k{i:D2}", random.Next(3) == 0 ? null : new string('v', random.Next(20_000)));
                         harness.Store(key, "old", 1, random.Next(4));
                         harness.Store(key, value, 2, quorums[random.Next(quorums.Length)]);
@@ -68,7 +68,7 @@ public class RangeMergeTests
     }
 
     [Fact]
-    public void Read_uses_a_get_for_each_key_whose_newest_version_no_quorum_has_accepted()
+    public void Range_read_falls_back_to_a_get_for_each_key_whose_newest_version_lacks_a_quorum()
     {
         _harness.Store("k1-decided", "v");
         _harness.Store("k2-in-flight", "old");
@@ -105,7 +105,7 @@ public class RangeMergeTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Read_does_not_examine_reserved_keys_or_keys_outside_its_scope(bool isReverse)
+    public void Range_read_does_not_examine_reserved_keys_or_keys_outside_the_allowed_prefixes(bool isReverse)
     {
         foreach (var key in (string[])["\0a", "\0firecloud\0lock", "a1", "b1", "c1", "d1"])
             _harness.Store(key, "v");
@@ -120,7 +120,7 @@ public class RangeMergeTests
     }
 
     [Theory, InlineData(1), InlineData(7), InlineData(1000)]
-    public void Read_in_leaf_order_returns_each_key_of_its_scope_once_and_gets_no_other_key(int limit)
+    public void Read_in_Merkle_leaf_order_returns_each_allowed_key_once_and_fetches_no_other_key(int limit)
     {
         string[] keys = [.. Enumerable.Range(100, 200).Select(i => $"k{i}".PadRight(MaxKeyBytes, 'x'))];
         foreach (var key in keys)
@@ -136,7 +136,7 @@ public class RangeMergeTests
     }
 
     [Fact]
-    public void Read_in_leaf_order_examines_only_as_many_records_as_it_returns()
+    public void Read_in_Merkle_leaf_order_examines_only_as_many_records_as_it_returns()
     {
         for (var i = 0; i < 5000; i++)
             _harness.Store($"k{i}", "v", 1, 0, Self);
@@ -145,7 +145,7 @@ public class RangeMergeTests
     }
 
     [Fact]
-    public void Round_in_leaf_order_covers_a_bounded_number_of_leaves()
+    public void Read_in_Merkle_leaf_order_covers_a_bounded_number_of_leaves_per_round()
     {
         var request = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { InLeafOrder = true };
         var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, shards: 65536);

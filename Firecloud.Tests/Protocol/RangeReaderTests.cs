@@ -1,4 +1,5 @@
-// Tests how the range reader handles unreliable pages, missing quorums, deadlines, invalid requests and competing clients.
+// Tests how the range reader handles lost, duplicate or invalid replica responses, quorum loss, deadlines, invalid requests and
+// competing clients.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -39,7 +40,10 @@ public class RangeReaderTests
     [Theory]
     [InlineData(true, 0)]
     [InlineData(false, 5)]
-    public void Reader_consults_the_other_members_before_it_reads_many_undecided_keys(bool othersRespond, int expectedGets)
+    public void Reader_queries_the_remaining_members_before_falling_back_to_many_single_key_reads(
+        bool othersRespond,
+        int expectedGets
+    )
     {
         for (var i = 3; i < 8; i++)
             _harness.Store($"k{i}", "v", 1, 0, 2, 3);
@@ -168,7 +172,7 @@ public class RangeReaderTests
     }
 
     [Fact]
-    public void Read_is_refused_when_the_configuration_no_longer_has_the_slot_of_the_node()
+    public void Range_read_is_refused_when_the_member_slot_of_the_node_has_been_removed()
     {
         _harness.Start(Request());
         _harness.Reader.SetConfiguration(new Configuration([new Member("node", 1)], new Votes([1]), 1, 2), 0);
@@ -190,7 +194,7 @@ public class RangeReaderTests
     }
 
     [Fact]
-    public void Read_is_refused_as_busy_when_its_deadline_passes_behind_other_reads()
+    public void Range_read_is_refused_as_busy_when_it_times_out_while_queued_behind_other_reads()
     {
         for (var i = 0; i < 3; i++)
             _harness.Start(Request());
@@ -200,7 +204,7 @@ public class RangeReaderTests
     }
 
     [Fact]
-    public void Reader_runs_one_round_in_leaf_order_at_a_time()
+    public void Reader_runs_only_one_round_at_a_time_for_reads_in_Merkle_leaf_order()
     {
         for (var i = 0; i < 3; i++)
             _harness.Start(Request() with { Interval = LeafOrder.GetInterval(0, 1), InLeafOrder = true });
@@ -222,7 +226,7 @@ public class RangeReaderTests
     }
 
     [Fact]
-    public void Read_returns_its_completed_rounds_at_the_deadline()
+    public void Range_read_returns_its_partial_results_at_the_deadline()
     {
         for (var i = 0; i < 1100; i++)
             _harness.Store($"k0{i:D4}", "v");
@@ -256,7 +260,7 @@ public class RangeReaderTests
     }
 
     [Fact]
-    public void Reader_completes_an_empty_interval_without_a_round()
+    public void Reader_completes_an_empty_interval_without_querying_the_replicas()
     {
         _harness.Start(Request() with { Interval = new([0x6B], [0x6B]) });
         Assert.Empty(_harness.TakePages());

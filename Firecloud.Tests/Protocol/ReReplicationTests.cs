@@ -97,7 +97,7 @@ public class ReReplicationTests
     }
 
     [Fact]
-    public void ReReplication_ignores_the_pages_of_an_earlier_re_replication_and_of_an_earlier_round()
+    public void ReReplication_ignores_stale_pages_from_an_earlier_run_or_an_earlier_round()
     {
         Store(3, 0);
         var (earlier, reReplication) = (Start(), Start());
@@ -116,7 +116,7 @@ public class ReReplicationTests
     {
         Store(100, 0, 1, 2);
         var reReplication = Start();
-        Serve(reReplication, rounds: 1); // The first lead page.
+        Serve(reReplication, rounds: 1); // Serves only the initial page request.
         foreach (var expected in new[] { 0.25, 0.5, 0.75 })
         {
             Serve(reReplication, rounds: 25);
@@ -127,7 +127,7 @@ public class ReReplicationTests
     }
 
     [Fact]
-    public void Progress_neither_decreases_nor_reaches_one_early_when_the_key_count_is_inaccurate()
+    public void Progress_neither_decreases_nor_reaches_100_percent_early_when_the_key_count_is_inaccurate()
     {
         for (var member = 0; member < 3; member++)
             Store(10, member);
@@ -172,7 +172,7 @@ public class ReReplicationTests
     }
 
     [Fact]
-    public void Reconfigurator_keeps_its_progress_while_another_member_is_preferred()
+    public void Reconfigurator_keeps_its_progress_while_a_higher_priority_member_temporarily_takes_over()
     {
         var preferred = ThreeMembers.GetPreferredOwner(0, [0, 1, 2]);
         var others = MemberSet.Of(0, 1, 2).Without(preferred);

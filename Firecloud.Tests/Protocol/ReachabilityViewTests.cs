@@ -89,7 +89,7 @@ public class ReachabilityViewTests
     [InlineData(0, 1, TimeoutMs)]
     [InlineData(5000, 1, 5000 + TimeoutMs)]
     [InlineData(0, 4, 4 * TimeoutMs)]
-    public void ReachabilityView_waits_longer_for_a_response_when_processes_run_late(int lateMs, int multiplier, int expectedMs)
+    public void ReachabilityView_extends_the_response_timeout_under_scheduling_delays(int lateMs, int multiplier, int expectedMs)
     {
         _node.SetLinkState(2, true);
         _node.OnTick(0, intervalMs: 200, multiplier);

@@ -13,7 +13,7 @@ public sealed class ReadinessGateTests
         Assert.Contains("does not vote", new ReadinessGate().GetObstacle(Status(state, true)), StringComparison.Ordinal);
 
     [Fact]
-    public void Node_waits_for_an_unreachable_member_only_after_its_start()
+    public void Unreachable_member_delays_readiness_only_during_startup()
     {
         var (gate, degraded) = (new ReadinessGate(), Status("voting", false));
         Assert.NotNull(gate.GetObstacle(degraded));

@@ -24,7 +24,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Most_rounds_read_only_a_quorum_if_the_members_agree()
+    public void Recovery_usually_reads_from_only_a_quorum_if_the_members_agree()
     {
         _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 3000));
         var recovery = _group.StartRecovery();
@@ -46,7 +46,7 @@ public class RecoveryTests
     [Theory]
     [InlineData(1)]
     [InlineData(2)]
-    public void Slow_member_does_not_set_the_pace_if_the_others_agree(int member)
+    public void Slow_member_does_not_delay_recovery_if_the_other_members_agree(int member)
     {
         _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 700));
         var delayed = new Queue<RangePage>();
@@ -96,7 +96,7 @@ public class RecoveryTests
     [Theory]
     [InlineData(1)]
     [InlineData(2)]
-    public void Recovery_copies_a_long_interval_that_one_member_lacks(int member)
+    public void Recovery_copies_a_large_key_range_that_one_member_lacks(int member)
     {
         foreach (var number in Enumerable.Range(10, 200))
             _group.Stores[member].DiscardRecord(0, ReplicaGroup.KeyOf(number));
@@ -114,7 +114,7 @@ public class RecoveryTests
         Assert.Equal(("newest", true), (Make.Text(_group.Get(2).Record.Value), _group.Get(2).IsUnaccepted));
     }
 
-    // The value could otherwise reappear after the other members have purged its tombstone.
+    // If the recovery kept such a record, a deleted value could reappear after the other members have purged its tombstone.
     [Fact]
     public void Recovery_discards_records_that_a_member_sent_before_losing_its_own_state()
     {
@@ -136,7 +136,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Purge_watermark_covers_a_tombstone_that_is_purged_during_the_stream()
+    public void Recovered_purge_watermark_covers_a_tombstone_that_was_purged_during_the_recovery()
     {
         var recovery = StartAndCopyHalf();
         _group.DeleteAndPurge([0, 1, 2], KeyCount - 1, sequence: 9);
@@ -157,7 +157,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Pages_fit_into_a_message_with_the_largest_frame_size()
+    public void Recovery_pages_fit_into_one_message_at_the_maximum_frame_size()
     {
         var group = new ReplicaGroup(frameSize: 1 << 20);
         group.Put([0, 1, 2], Enumerable.Range(0, 10), value: new string('v', 500_000));

@@ -75,7 +75,10 @@ public class RefreshScannerTests
     }
 
     [Theory, InlineData(true, 1), InlineData(false, 0)]
-    public void Tombstone_scan_continues_immediately_only_after_progress(bool hasWritten, int expectedBatches)
+    public void Tombstone_scan_continues_without_a_pause_only_if_the_last_batch_caused_a_write(
+        bool hasWritten,
+        int expectedBatches
+    )
     {
         Store("k", 100, null);
         _scanner.Tick();

@@ -18,7 +18,7 @@ public sealed class RenewedLockTests
         .Apply(Make.Version(1, 2), Make.Id(2), Write with { RenewsLock = true });
 
     [Fact]
-    public void Record_keeps_the_token_when_it_is_rewritten_locked_and_unlocked()
+    public void Record_keeps_its_fencing_token_across_a_rewrite_and_a_transaction_lock()
     {
         var locked = Renewed.Apply(
             Next,
@@ -38,7 +38,7 @@ public sealed class RenewedLockTests
     }
 
     [Fact]
-    public void Record_keeps_the_token_when_it_is_stored_and_transmitted()
+    public void Record_keeps_its_fencing_token_when_it_is_stored_and_transmitted()
     {
         var writer = new ByteWriter(Votes.MaxMembers, 1);
         RecordCodec.Write(writer, new StoredRecord(Renewed, false));

@@ -19,7 +19,7 @@ public class RepairPassTests
     [InlineData(0, 5)] // Every fifth key is overwritten.
     [InlineData(KeyCount, 1)] // New keys follow the existing ones.
     [InlineData(-1000, 1)] // New keys precede the existing ones.
-    public void Repair_pass_stores_decided_values_as_accepted_even_below_the_purge_watermark(int first, int stride)
+    public void Repair_pass_stores_values_with_a_quorum_as_accepted_even_below_the_purge_watermark(int first, int stride)
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 1000).Select(i => first + i * stride), sequence: 2);
         for (var shard = 0; shard < Shards; shard++)
@@ -51,7 +51,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Repair_pass_stores_an_undecided_value_as_unaccepted_and_only_above_the_purge_watermark()
+    public void Repair_pass_stores_a_value_without_a_quorum_as_unaccepted_and_only_above_the_purge_watermark()
     {
         _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
         _group.Put([1], [1], sequence: 2);

@@ -39,10 +39,10 @@ internal sealed class ReplicaGroup
     /// <summary>Gets or sets the members that receive no messages.</summary>
     public MemberSet Unresponsive { get; set; }
 
-    /// <summary>Gets or sets a callback that returns false to drop a page for member 3.</summary>
+    /// <summary>Gets or sets a filter for the pages of records sent to member 3. Returning false drops the page.</summary>
     public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
 
-    /// <summary>Gets the pages that were sent to member 3.</summary>
+    /// <summary>Gets the pages of records that were sent to member 3.</summary>
     public List<RangePage> Pages { get; } = [];
 
     public static Key KeyOf(int number) => new($"key-{number:D6}");

@@ -59,7 +59,7 @@ public class ReplicaTests
     }
 
     [Fact]
-    public void Page_of_a_re_replication_waits_for_a_sync_and_is_not_displaced_by_range_reads()
+    public void ReReplication_page_request_waits_for_a_disk_sync_and_is_not_displaced_by_client_range_reads()
     {
         for (var nonce = 0ul; nonce < 10; nonce++)
             _replica.OnRangePageRequest(

@@ -14,7 +14,7 @@ public sealed class RequestSchedulerTests
     public RequestSchedulerTests() => _scheduler = new(windowBytes: 10_000, reserveBytes: 600, _sizes);
 
     [Fact]
-    public void Each_principal_starts_small_requests_from_its_reserve_when_the_window_is_full()
+    public void Each_principal_can_start_small_requests_from_its_reserved_capacity_at_the_in_flight_limit()
     {
         PendingCall[] started = [Call("a", Make.Put(new string('v', 10_000))), Call("b"), Call("c", principal: "other")];
         Assert.All(started, call => Assert.True(_scheduler.TryStart(call)));
@@ -39,7 +39,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Small_request_is_charged_for_the_value_that_it_reads_or_pads()
+    public void Small_request_is_charged_for_the_size_of_the_value_that_it_reads_or_creates()
     {
         _sizes.Set(new Key("large"), 9000);
         Assert.InRange(GetCharge(Call("large")), 9000, 9600);
@@ -51,7 +51,7 @@ public sealed class RequestSchedulerTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Request_is_charged_for_the_value_that_an_outstanding_request_creates(bool isPut)
+    public void Request_is_charged_for_the_size_of_a_value_that_a_pending_request_will_create(bool isPut)
     {
         var first = Call("k", isPut ? Make.Put(new string('v', 9000)) : SetRange(9000));
         Assert.True(_scheduler.TryStart(first));
@@ -84,7 +84,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Pipelined_small_appends_are_charged_for_the_value_that_they_build()
+    public void Pipelined_small_appends_are_charged_for_the_accumulated_value_size()
     {
         var scheduler = new RequestScheduler<PendingRequest>(2 << 20, 0, null);
         var started = Enumerable.Range(0, 1024).Select(_ => Call("k", Append(1000))).Count(call => scheduler.TryStart(call));
@@ -92,7 +92,7 @@ public sealed class RequestSchedulerTests
     }
 
     [Fact]
-    public void Request_that_cannot_wait_may_exceed_the_reserve_once_per_principal_and_within_a_total_limit()
+    public void Request_that_cannot_wait_may_exceed_the_reserved_capacity_once_per_principal_up_to_a_total_limit()
     {
         Assert.True(_scheduler.TryStart(Call("full", SetRange(10_000))));
         var first = Call("a", SetRange(10_000), "a");

@@ -35,7 +35,9 @@ internal sealed class ScannerHarness
         return _sent;
     }
 
-    /// <summary>Responds to each request without changing a key until the scanner pauses, and returns the requests.</summary>
+    /// <summary>
+    /// Ticks the scanner and responds to its requests until it sends no more. Returns the requests and changes no keys.
+    /// </summary>
     public List<RefreshRequest> TickAndRespond(int afterMs = RefreshScanner.RestMs)
     {
         var requests = Tick(afterMs);

@@ -35,7 +35,7 @@ public sealed class TransactionProtocolTests
     private IEnumerable<TransactionCounters> Counters => _cluster.Nodes.Select(node => node.Proposer.Context.TransactionCounters);
 
     [Theory, InlineData(false, false), InlineData(false, true), InlineData(true, false), InlineData(true, true)]
-    public void Lock_of_a_stopped_client_delays_a_request_by_less_than_a_second(bool hasCommitted, bool isPut)
+    public void Lock_abandoned_by_a_crashed_client_delays_a_request_by_less_than_a_second(bool hasCommitted, bool isPut)
     {
         RunUntilClientStops(hasCommitted);
         var startMs = _cluster.NowMs;
@@ -71,7 +71,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Theory, InlineData(1, "old"), InlineData(2, "new")]
-    public void Owners_give_all_parts_the_outcome_of_the_leader_when_the_client_stops(int commitRounds, string expected)
+    public void All_parts_of_a_split_transaction_get_the_same_outcome_when_the_client_crashes(int commitRounds, string expected)
     {
         TransactionKey[] keys = [.. Keys.Select((key, i) => new TransactionKey(key, mayWrite: true) { Part = i })];
         foreach (var phase in new Transaction(_context, keys, 5000, 100).Run())
@@ -100,7 +100,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Fact]
-    public void SlotCleaner_waits_for_the_resolution_of_a_lock_when_its_finish_is_refused()
+    public void SlotCleaner_waits_until_a_transaction_lock_is_resolved_if_its_unlock_request_is_refused()
     {
         Run([Keys[0]], Make.Put("new"), stopBefore: OperationKind.Finish);
         var slot = TransactionKeys.ForSlot(Rules.Protocol.Transactions.GetSlotName(Keys[0], 1));
@@ -122,7 +122,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Fact]
-    public void Owner_finishes_only_the_overdue_key_when_a_forged_commit_names_many_others()
+    public void Owner_unlocks_only_the_key_with_the_overdue_lock_when_a_forged_commit_record_lists_many_keys()
     {
         var keys = Enumerable.Range(1, Transaction.MaxKeys - 1).Select(i => new Key($"{i}")).Append(Keys[0]);
         TransactionWrite[] writes = [.. keys.Select(key => new TransactionWrite(key, default, [1], ValueKind.String, 0, 0))];
@@ -205,7 +205,7 @@ public sealed class TransactionProtocolTests
             var ballot = _cluster.Stores[0].GetPromised(key.Shard(Shards));
             var version = Make.Version((ulong)random.Next(3), 1, random.Next(Votes.MaxMembers));
             var operation = random.Next(8) == 0 ? Make.Put("v") : RandomTransactions.NextOperation(random, version);
-            // Request IDs repeat, so that one kind of operation is taken for a retry of another.
+            // Reuse request IDs, so that the owner mistakes an operation for a retry of a different kind of operation.
             var request = Make.Request((ulong)(i / 4), operation, ballot, attempt: random.Next(1, 3), key: key);
             var frame = codec.Encode(new RequestBatch(7, ++serial, [request]));
             try

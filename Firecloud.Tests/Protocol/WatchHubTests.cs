@@ -275,7 +275,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void Resumed_watch_counts_only_the_members_in_its_token_toward_the_quorum()
+    public void Resumed_watch_counts_only_the_members_in_its_resume_token_toward_the_quorum()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var token = new WatchToken([.. bench.StartWatch().Token!.Positions.Where(p => p.Member < 2)]);

@@ -11,8 +11,8 @@ using static Firecloud.Tests.Resp.ScriptServerFixture;
 namespace Firecloud.Tests.Resp;
 
 /// <summary>
-/// The clients block at a server whose clock is stopped, so only a watch can wake them unless a test advances the clock. The
-/// producer uses another node.
+/// Tests blocking commands such as BLPOP. The server's clock is frozen, so only a key change notification can wake a blocked
+/// client unless the test advances the clock. The producer connects to a different node.
 /// </summary>
 public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFixture<ScriptServerFixture>, IAsyncLifetime
 {
@@ -115,7 +115,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Keys_without_a_watch_are_polled_in_turn()
+    public async Task Blocking_command_polls_the_keys_that_exceed_the_watch_limit_in_rotation()
     {
         var others = Enumerable.Range(0, WaitQueues.MaxWatchedKeys + (2 * WaitQueues.MaxPollsPerTick)).Select(i => $"@{i}");
         var client = await BlockAsync($"BLPOP {string.Join(' ', others)} @ 0");
@@ -124,7 +124,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Blocked_clients_are_reported_except_to_a_user_with_prefixes()
+    public async Task Blocked_clients_are_reported_except_to_a_user_restricted_to_key_prefixes()
     {
         await BlockAsync("BLPOP @ 0");
         var (boss, app) = (await ConnectAsync("boss"), await ConnectAsync("app"));

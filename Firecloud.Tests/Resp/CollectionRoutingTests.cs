@@ -1,4 +1,5 @@
-// Verifies which commands on collections run in groups, and that a group gives them a definite result.
+// Verifies which collection commands are committed together as a command group, and that grouped commands never have an unknown
+// outcome.
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
@@ -44,7 +45,7 @@ public sealed class CollectionRoutingTests
     }
 
     [Fact]
-    public async Task Scripts_EXEC_and_WATCH_work_on_a_tree_whose_pages_are_not_cached()
+    public async Task Scripts_EXEC_and_WATCH_work_on_a_large_collection_whose_BTree_pages_are_not_cached()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", SmallPages, [1, 1, 1]);
         await using var writer = await cluster.ConnectAsync();
@@ -68,7 +69,7 @@ public sealed class CollectionRoutingTests
     }
 
     [Fact]
-    public async Task Long_read_keeps_its_position_in_a_pipeline_an_EXEC_and_a_script()
+    public async Task Large_read_executes_in_command_order_within_a_pipeline_a_transaction_and_a_script()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("scripts.max-time = 60 s", 1);
         await using var client = await cluster.ConnectAsync();
@@ -83,7 +84,7 @@ public sealed class CollectionRoutingTests
         var commits = cluster.Node(0).Counters.Transactions!.Commits;
 
         Assert.Equal(expected, string.Join(", ", await client.PipelineAsync(commands)));
-        Assert.InRange(cluster.Node(0).Counters.Transactions!.Commits - commits, 2, long.MaxValue); // The read ran alone.
+        Assert.InRange(cluster.Node(0).Counters.Transactions!.Commits - commits, 2, long.MaxValue); // LRANGE split the batch.
         Assert.Equal(
             $"[{expected}]",
             (
@@ -98,7 +99,7 @@ public sealed class CollectionRoutingTests
     }
 
     [Fact]
-    public async Task Tracking_client_is_notified_when_another_client_edits_a_tree()
+    public async Task Tracking_client_is_notified_when_another_client_edits_a_large_collection()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", SmallPages, [1]);
         await using var writer = await cluster.ConnectAsync();
@@ -156,7 +157,7 @@ public sealed class CollectionRoutingTests
     }
 
     [Fact]
-    public void Collection_is_hot_only_while_its_edits_keep_overlapping()
+    public void Collection_counts_as_hot_only_while_it_is_being_edited_concurrently()
     {
         var hot = new HotCollections();
         List<int?> edits = [hot.BeginEdit(Tree), hot.BeginEdit(Tree), hot.BeginEdit(Tree)];

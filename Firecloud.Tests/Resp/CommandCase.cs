@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>The way in which the commands of a case are sent.</summary>
+/// <summary>Specifies how a test case sends its commands, such as in a pipeline or a transaction.</summary>
 internal enum Wrapper
 {
     Alone,
@@ -15,15 +15,17 @@ internal enum Wrapper
     ScriptInMulti,
 }
 
-/// <summary>The commands that are sent together with a sample.</summary>
+/// <summary>Specifies which extra commands are sent before and after the commands under test.</summary>
 internal enum Neighbors
 {
     None,
 
-    /// <summary>The setup of the sample's keys precedes the sample, and reads of their types and expirations follow it.</summary>
+    /// <summary>
+    /// The keys are set up just before the commands under test, and their types and expirations are read just after.
+    /// </summary>
     SameKeys,
 
-    /// <summary>A write of another key precedes the sample, and another write of that key follows it.</summary>
+    /// <summary>An unrelated key is written both before and after the commands under test.</summary>
     OtherKey,
 }
 
@@ -33,7 +35,7 @@ internal enum Neighbors
 /// <param name="Stored">The types, expirations and values that the owner returned afterwards.</param>
 internal sealed record CaseResult(string Replies, string Next, string Stored);
 
-/// <summary>One execution of a sample, on keys that no other case uses.</summary>
+/// <summary>A test case that runs one command sample on keys that no other test case uses.</summary>
 internal sealed partial class CommandCase(
     CommandSample sample,
     InitialState state,
@@ -46,7 +48,7 @@ internal sealed partial class CommandCase(
 
     private static int _count;
 
-    // All prefixes have the same length, because MEMORY USAGE counts the key.
+    // All prefixes have the same length, because the result of MEMORY USAGE includes the key length.
     private readonly string _prefix = $"{Interlocked.Increment(ref _count):d7}:";
     private string _replies = "";
     private string? _next;
@@ -64,7 +66,7 @@ internal sealed partial class CommandCase(
     public string[][] MetadataReads =>
         Bind(sample.Keys.SelectMany(key => new string[][] { ["TYPE", key], ["PEXPIRETIME", key] }));
 
-    /// <summary>Returns true unless the documentation excludes a command from the wrapper.</summary>
+    /// <summary>Returns whether the documentation allows the command to be sent in the given way, such as in a script.</summary>
     public static bool IsAllowed(CommandSpec spec, Wrapper wrapper) =>
         wrapper switch
         {
@@ -73,7 +75,7 @@ internal sealed partial class CommandCase(
             _ => spec.Group is not ("firecloud" or "transactions" or "scripting" or "server"),
         };
 
-    /// <summary>Sends the sample with its neighbors, and keeps the replies.</summary>
+    /// <summary>Sends the commands under test together with the surrounding commands, and records the replies.</summary>
     public async Task RunAsync(RespClient client, CancellationToken cancellationToken)
     {
         var (before, after) = neighbors switch
@@ -151,7 +153,7 @@ internal sealed partial class CommandCase(
                 return Unwrap(await client.PipelineAsync([script], token));
         }
 
-        // A failure of the whole wrapper is listed twice, so that it cannot pass as the error of a single command.
+        // If the whole EXEC or script fails, its error is returned twice, so that it cannot be mistaken for one command's error.
         static IReadOnlyList<RespReply> Unwrap(IReadOnlyList<RespReply> replies) =>
             replies[^1].IsError ? [replies[^1], replies[^1]] : replies[^1].Items;
     }

@@ -1,5 +1,6 @@
-// Checks that each command has the same reply and the same effects however and wherever it is sent. The reference is the command
-// alone at the node that owns the keys. The wall clocks are frozen, so that expirations can be compared exactly.
+// Checks that each command has the same reply and effects regardless of how it is sent and to which node. The baseline is the
+// same command sent on its own to the node that owns the keys. The wall clocks are frozen, so that expirations can be compared
+// exactly.
 using System.Collections.Concurrent;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Tests.Cluster;
@@ -24,7 +25,8 @@ public sealed class CommandEquivalenceTests
     private static readonly InitialState[] States = Enum.GetValues<InitialState>();
     private static readonly long[] NoSkewMs = [0, 0, 0, 0];
 
-    // The clock of node 1 is beyond every expiration, and that of node 2 is before the times that have passed for the owner.
+    // Node 1 runs so far ahead that all expiration times appear to have passed. Node 2 runs so far behind that times in the shard
+    // owner's past appear to be in the future.
     private static readonly long[] SkewMs = [0, 600_000, -600_000, 7_000];
 
     private static readonly (Wrapper Wrapper, Neighbors Neighbors)[] Modes =
@@ -42,7 +44,9 @@ public sealed class CommandEquivalenceTests
         (Wrapper.ScriptInMulti, Neighbors.None),
     ];
 
-    /// <summary>Selects the initial states and nodes with which a sample runs in the mode with the given index.</summary>
+    /// <summary>
+    /// Selects the pairs of initial key state and node on which to test a command sample. The mode is an index into Modes.
+    /// </summary>
     private delegate IEnumerable<(InitialState State, int Node)> Selection(CommandSample sample, int mode);
 
     [Fact]
@@ -53,12 +57,13 @@ public sealed class CommandEquivalenceTests
         Assert.Empty(CommandTable.Supported.Where(spec => !spec.Keys.IsEmpty).Select(spec => spec.Name).Except(covered));
     }
 
-    // Each mode runs in every state and at every node, but not in all their combinations.
+    // Each way of sending a command is tested with every initial key state and every node, but not with every pair of the two.
     [Fact]
     public Task Commands_behave_the_same_in_every_mode_and_at_every_node() =>
         CompareAsync(NoSkewMs, (_, mode) => States.Select((state, i) => (state, (mode + i) % Nodes.Length)));
 
-    // Each mode runs at every skewed node if the sample involves a time, and otherwise at one of these nodes.
+    // Commands that involve an expiration run at every node with a skewed clock. Other commands run at only one such node per
+    // mode.
     [Fact]
     public Task Commands_use_the_clock_of_the_owner_when_clocks_are_skewed() =>
         CompareAsync(SkewMs, (sample, mode) =>
@@ -98,7 +103,7 @@ public sealed class CommandEquivalenceTests
         Assert.True(differences.IsEmpty, $"{differences.Count} samples differ:\n{string.Join('\n', differences.Order())}");
     }
 
-    // Returns a description of the cases that differ from their reference, or null if there are none.
+    // Describes the test cases whose results differ from the baseline, or returns null if there are none.
     private static async Task<string?> FindDifferencesAsync(
         InProcessCluster cluster,
         CommandSample sample,
@@ -119,7 +124,7 @@ public sealed class CommandEquivalenceTests
             .ToDictionary(state => state, state => new CommandCase(sample, state, Wrapper.Alone, Neighbors.None, Owner));
         var results = await RunAsync(cluster, [.. references.Values, .. variants], token);
 
-        // A sample with a syntax error would fail in the same way in every mode.
+        // Check that the sample is valid. A syntax error would produce the same reply in every mode and pass the comparison.
         var expiring = results[references[InitialState.Expiring]];
         Assert.False(expiring.Replies.StartsWith('-'), $"The sample {sample.Text} is invalid: {expiring.Replies}");
         if (sample.Text == "PTTL @a")

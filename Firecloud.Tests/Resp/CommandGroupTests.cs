@@ -95,7 +95,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task EXEC_aborts_when_an_earlier_command_of_its_group_has_written_the_watched_key()
+    public async Task EXEC_aborts_when_an_earlier_command_in_the_same_command_group_has_written_the_watched_key()
     {
         await using var client = await fixture.ConnectAsync();
         await client.PipelineAsync(["SET", _key, "a"], ["WATCH", _key]);
@@ -125,7 +125,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task Script_reads_a_key_that_it_names_after_a_random_member()
+    public async Task Script_can_read_a_key_whose_name_is_a_randomly_popped_set_member()
     {
         await using var client = await fixture.ConnectAsync();
         string[] members = [.. Enumerable.Range(0, 300).Select(i => $"{_key}:{i}")];
@@ -183,7 +183,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task Pipeline_of_an_unordered_user_sends_each_key_directly_and_keeps_the_order_of_one_key()
+    public async Task Pipeline_of_a_user_with_the_unordered_option_avoids_transactions_but_keeps_per_key_order()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {ScriptServerFixture.Hash} write/unordered\"]",
@@ -200,7 +200,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task Connection_runs_no_command_until_its_write_with_an_unknown_outcome_is_fenced()
+    public async Task Connection_runs_no_command_until_its_write_with_an_unknown_outcome_can_no_longer_take_effect()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 1 s", [1, 1, 1]);
         await using var client = await cluster.ConnectAsync(node: 1);

@@ -10,14 +10,14 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>The state of a sample's keys before the sample runs.</summary>
+/// <summary>The state of the keys before the commands under test run.</summary>
 internal enum InitialState
 {
     Absent,
     Persistent,
     Expiring,
 
-    /// <summary>The keys expire and have another type than in the other states.</summary>
+    /// <summary>The keys have an expiration and hold a different data type than in the other states.</summary>
     OtherType,
 }
 

@@ -1,4 +1,4 @@
-// Verifies that users share the client slots of the Redis protocol server fairly.
+// Verifies that users share the Redis protocol server's connection limit fairly.
 using Firecloud.Server.Limits;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -10,7 +10,7 @@ public sealed class ConnectionLimiterTests
     private readonly ConnectionLimiter _limiter = new(new ConnectionQuota(4, 8, 0));
 
     [Fact]
-    public void Login_evicts_the_least_active_connection_of_the_user_with_the_most_when_all_slots_are_in_use()
+    public void Login_at_the_connection_limit_evicts_the_least_active_connection_of_the_user_with_the_most_connections()
     {
         var busy = LogIn("greedy", (true, false, 1));
         var listening = LogIn("greedy", (false, true, 2));
@@ -27,7 +27,7 @@ public sealed class ConnectionLimiterTests
     }
 
     [Fact]
-    public void Evicted_connection_neither_regains_nor_frees_a_slot()
+    public void Evicted_connection_neither_regains_nor_frees_a_connection_slot()
     {
         for (var i = 0; i < 4; i++)
             LogIn("greedy", (true, false, i));
@@ -39,7 +39,7 @@ public sealed class ConnectionLimiterTests
     }
 
     [Fact]
-    public void Slot_counts_for_the_new_user_when_a_connection_changes_its_user()
+    public void Connection_counts_towards_the_new_user_after_it_logs_in_as_another_user()
     {
         for (var i = 0; i < 4; i++)
             Assert.True(_limiter.TryLogIn(LogIn("first", default), "second", out _));

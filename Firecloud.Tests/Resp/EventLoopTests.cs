@@ -1,4 +1,4 @@
-// Tests the socket layer of the Redis server over a loopback connection, and that long steps do not run on its thread.
+// Tests the Redis server's socket layer over a loopback connection, and that expensive work stays off the event loop thread.
 using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
@@ -117,7 +117,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
     }
 
     [LinuxFact]
-    public async Task Listener_ends_accepts_and_its_threads_when_disposed_and_a_remaining_connection_can_still_close()
+    public async Task Disposing_the_listener_ends_pending_accepts_and_its_threads_but_lets_an_open_connection_close()
     {
         Thread? thread = null;
         await RunOnLoopAsync(() => thread = Thread.CurrentThread);

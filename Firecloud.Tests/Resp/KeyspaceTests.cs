@@ -3,11 +3,11 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>Tests that keyspace events, DBSIZE and INFO report only the keys of users.</summary>
+/// <summary>Tests that keyspace events, DBSIZE and INFO exclude internal keys.</summary>
 public sealed class KeyspaceTests
 {
     [Fact]
-    public async Task DBSIZE_and_INFO_count_only_the_keys_of_users_directly_after_each_write()
+    public async Task DBSIZE_and_INFO_exclude_internal_keys_and_reflect_each_write_immediately()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
         await using var client = await cluster.ConnectAsync(0);

@@ -51,7 +51,7 @@ public sealed class MultiKeyTransactionTests
     }
 
     [Fact]
-    public async Task MSET_and_RENAME_are_never_seen_in_part()
+    public async Task MSET_and_RENAME_are_never_partially_visible()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
         await using var reader = await cluster.ConnectAsync();
@@ -147,7 +147,7 @@ public sealed class MultiKeyTransactionTests
         // Commands that ignore the values are not limited by their size.
         Assert.Equal([":2", ":2"], await client.PipelineAsync(["EXISTS", "a", "b"], ["DEL", "a", "b"]));
 
-        // The sizes of these values are not known in advance. The responses to the first MGET outgrow their reservation.
+        // The server does not know these value sizes in advance, so the first MGET needs more memory than was reserved for it.
         var medium = new string('x', 8000);
         Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys[..200], medium)));
         Assert.Equal(20, (await client.ExecuteAsync(["MGET", .. keys[..20]])).Split(", ").Count(v => v.Length > 8000));
@@ -204,7 +204,7 @@ public sealed class MultiKeyTransactionTests
     }
 
     [Fact]
-    public async Task Contended_snapshot_locks_keys_only_when_its_user_may_write()
+    public async Task Contended_snapshot_read_locks_keys_only_if_the_user_has_write_permission()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync(

@@ -144,7 +144,8 @@ public sealed class NotificationLossTests
         await using var slow = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
         await using var writer = FirecloudClient.For(cluster.System(0));
         var value = new string('x', 100_000);
-        // The writer waits for a second subscriber, because a node that falls behind the writer reports a gap to all of them.
+        // Pace the writes with a second, fast subscriber. Otherwise the node itself could fall behind and report missed changes
+        // to every subscriber.
         await using var fast = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
         for (var i = 0; i < keys; i++)
         {

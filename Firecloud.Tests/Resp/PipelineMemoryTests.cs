@@ -9,7 +9,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>Checks that a pipeline neither keeps nor pays for the values that its earlier commands have used.</summary>
+/// <summary>
+/// Checks that values used by earlier commands in a pipeline are released and no longer count towards the memory limit.
+/// </summary>
 public sealed class PipelineMemoryTests
 {
     [Theory]
@@ -36,7 +38,7 @@ public sealed class PipelineMemoryTests
     }
 
     [Fact]
-    public async Task Selected_elements_are_reserved_before_the_next_operation_and_released_if_it_is_refused()
+    public async Task Pipeline_reserves_memory_for_elements_it_has_read_and_frees_it_if_the_next_operation_is_refused()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
@@ -61,7 +63,7 @@ public sealed class PipelineMemoryTests
     [Theory]
     [InlineData("EVAL return(redis.call('STRLEN','k')) 0")]
     [InlineData("STRLEN k")]
-    public async Task Command_does_not_keep_its_workspace_when_the_next_transaction_has_started(string line)
+    public async Task Command_releases_its_transaction_workspace_when_the_next_transaction_starts(string line)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();

@@ -46,7 +46,8 @@ public sealed class ProgramOrderTests(ITestOutputHelper output)
         int[] others = [.. Nodes.Except([node])];
         await load.BurstAsync(pipelines, () => cluster.PartitionAsync([node], others));
         await cluster.UntilUnreachableAsync(node);
-        // Requests that are stuck at an even node time out. At an odd node, they can still complete when the partition heals.
+        // For even-numbered nodes, let the blocked requests time out before the partition heals. For odd-numbered nodes, heal the
+        // partition immediately, so that those requests can still complete.
         if (node % 2 == 0)
             await load.UntilIdleAsync();
         await load.BurstAsync(pipelines, () => cluster.PartitionAsync([node], others, heal: true));

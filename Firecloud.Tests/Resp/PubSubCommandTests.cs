@@ -49,7 +49,7 @@ public sealed class PubSubCommandTests(PublishFixture fixture) : IClassFixture<P
     }
 
     [Fact]
-    public void Survey_retransmits_and_waits_for_an_unresponsive_member_only_once()
+    public void Subscription_query_is_retransmitted_and_waits_only_once_for_an_unresponsive_member()
     {
         var router = new PublishRouter(0, 1, 1024, (_, _, _) => Task.FromResult<int[]>([]));
         router.Home.Outbox.SetReceivers([1, 2, 3, 4]);

@@ -24,7 +24,8 @@ public sealed class PublishFixture : IAsyncLifetime
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         string[] users = ["app # admin", "ann # write ann:", "bob # write bob:", "reader # read", "mallory # read"];
         var entries = users.Select(user => $"\"{user.Replace("#", $"{hash}", StringComparison.Ordinal)}\"");
-        // A suspected member is not counted, and a busy test machine causes false suspicions with the default timeouts.
+        // Raise the failure detection timeouts. A busy test machine could otherwise make a member appear to have failed, and
+        // PUBLISH would not count its subscribers.
         Cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [{string.Join(", ", entries)}]",
             "akka.remote.firecloud-udp.advanced { suspect-after = 5 s, unreachable-after = 5 s }",
@@ -104,7 +105,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     {
         await using RespTestClient client = await ConnectAsync("app", 0),
             subscriber = await ConnectAsync("app", 1, "SUBSCRIBE", "lua");
-        // The undeclared key makes the script run three times, and the unsupported command stops the second script.
+        // The first script runs three times because it uses an undeclared key. The second aborts on an unsupported command.
         const string Repeated = "redis.call('PUBLISH','lua',2)redis.call('INCR','lua')";
         const string Stopped = "redis.call('PUBLISH','lua',0)redis.call('XADD','lua',1)";
         await RunAsync(client, $"PUBLISH lua 1;EVAL {Repeated} 0;EVAL {Stopped} 0;PUBLISH lua 3");
@@ -113,7 +114,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
-    public async Task Script_cannot_hold_more_messages_than_its_memory_limit()
+    public async Task Script_cannot_buffer_published_messages_beyond_its_memory_limit()
     {
         await using var client = await ConnectAsync("app", 0);
         const string Script = "for i = 1, 1000 do redis.call('PUBLISH', 'held', ARGV[1]) end";
@@ -122,7 +123,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
-    public async Task Loss_disconnects_only_the_subscribers_within_the_prefixes_of_the_publishing_user()
+    public async Task Message_loss_disconnects_only_subscribers_of_channels_that_the_publisher_may_write_to()
     {
         await using RespTestClient channel = await ConnectAsync("reader", 1, "SUBSCRIBE", "ann:lost"),
             pattern = await ConnectAsync("reader", 1, "PSUBSCRIBE", "a*"),
@@ -134,7 +135,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
-    public async Task Channel_rights_follow_the_level_and_the_key_prefixes_of_the_user()
+    public async Task Channel_permissions_follow_the_access_level_and_key_prefixes_of_the_user()
     {
         await using RespTestClient ann = await ConnectAsync("ann", 0),
             reader = await ConnectAsync("reader", 0),
@@ -164,7 +165,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
-    public async Task PUBLISH_refuses_the_channels_of_notifications_and_oversized_arguments()
+    public async Task PUBLISH_refuses_notification_channels_and_oversized_arguments()
     {
         await using RespTestClient client = await ConnectAsync("app", 0),
             subscriber = await ConnectAsync("app", 0, "SUBSCRIBE", "__keyspace@0__:forged");
@@ -204,7 +205,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         var payload = new string('m', 512 * 1024);
         for (var sent = 0; Cluster.Resp(0).Channels.CountSubscribers(Make.Bytes("slow")) == 2; sent++)
         {
-            Assert.InRange(sent, 0, 60); // The limit of 8 MiB and the buffers of the sockets.
+            Assert.InRange(sent, 0, 60); // The bound allows for the 8 MiB output limit plus the socket buffers.
             await publisher.ExecuteAsync("PUBLISH", "slow", payload);
             Assert.Equal(Message("slow", payload), await reading.ReadAsync());
         }
@@ -219,7 +220,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         await attacker.PipelineAsync([
             .. Enumerable.Range(0, 100).Select(i => new[] { "PSUBSCRIBE", $"a*{new string('a', 500)}{i}b" }),
         ]);
-        // Matching each of these messages takes about 0.1 s, so the attacker's feed overflows.
+        // Matching each message against the patterns takes about 0.1 s, so the attacker's message queue overflows.
         string[] command = ["PUBLISH", new('a', 1000), new('m', 20_000)];
         Assert.All(await publisher.PipelineAsync([.. Enumerable.Repeat(command, 1200)]), count => Assert.Equal(":0", count));
         Assert.Equal(":1", await publisher.ExecuteAsync("PUBLISH", "cheap", "hi"));
@@ -246,7 +247,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     [InlineData("return { 1; redis.pcall(ARGV[1], 'c', 1) }", true)]
     [InlineData("local call = redis.call", true)]
     [InlineData("return _G['redis'].call('PUBLISH', 'c', 1)", true)]
-    public void Script_needs_the_receiver_count_if_it_may_use_the_PUBLISH_result(string text, bool expected) =>
+    public void Script_translation_detects_whether_the_PUBLISH_result_may_be_used(string text, bool expected) =>
         Assert.Equal(expected, Script.Translate(Make.Bytes(text)).MayUseReceiverCount);
 
     [Fact]
@@ -258,7 +259,8 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         outsider.Send(actor, new Frame(new Codec(3, 1).Encode(new PublishBatch(1, new("app", 1, 1), 0, []))));
         outsider.Send(actor, new Frame(new byte[1]));
         await UdpSystem.Until(() => Cluster.Node(0).Counters.BadFrames > badFrames, "the actor has handled both frames");
-        // The marker must arrive first. A response from the node would reveal the boot ID that is needed to deliver messages.
+        // If this marker is the first message in the inbox, the node has not responded. A response would reveal the node's boot
+        // ID, which an outsider needs to inject messages.
         outsider.Receiver.Tell("nothing else");
         Assert.Equal("nothing else", await outsider.ReceiveAsync(UdpSystem.Timeout));
     }

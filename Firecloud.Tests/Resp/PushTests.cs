@@ -18,7 +18,7 @@ public sealed class PushTests
     [Theory]
     [InlineData("CLIENT TRACKING ON")]
     [InlineData("CLIENT TRACKING ON BCAST PREFIX k")]
-    public async Task Tracking_invalidates_an_own_write_before_its_response(string enable)
+    public async Task Tracking_client_that_writes_a_key_receives_the_invalidation_before_the_response(string enable)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using RespTestClient client = await cluster.ConnectAsync(0, 3),
@@ -45,7 +45,7 @@ public sealed class PushTests
     }
 
     [Fact]
-    public async Task Tracking_invalidates_an_own_write_before_its_response_when_the_write_does_not_complete()
+    public async Task Tracking_client_receives_the_invalidation_before_the_error_when_its_write_fails()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 500 ms", [1, 1, 1]);
         await using var client = await cluster.ConnectAsync(1, 3);
@@ -73,7 +73,7 @@ public sealed class PushTests
     }
 
     [Fact]
-    public async Task Tracking_with_NOLOOP_suppresses_only_own_writes_that_replace_the_value()
+    public async Task Tracking_with_NOLOOP_skips_the_invalidation_only_when_the_client_itself_replaces_the_value()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using RespTestClient client = await cluster.ConnectAsync(0, 3),

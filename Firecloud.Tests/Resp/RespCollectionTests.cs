@@ -81,7 +81,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     [InlineData("HSET", "HDEL", "HSCAN", "HRANDFIELD")]
     [InlineData("SADD", "SREM", "SSCAN", "SRANDMEMBER")]
     [InlineData("ZADD", "ZREM", "ZSCAN", "ZRANDMEMBER")]
-    public async Task Scan_of_a_changing_tree_returns_each_lasting_element_at_any_node(
+    public async Task Scan_of_a_changing_large_collection_misses_no_remaining_element_across_nodes(
         string add,
         string remove,
         string scan,
@@ -112,7 +112,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     [InlineData("RPUSH", "list", "quicklist", "LPOP r 3000")]
     [InlineData("SADD", "set", "hashtable", "SPOP r 3000")]
     [InlineData("ZADD", "zset", "skiplist", "ZRANGE r 0 -1")]
-    public async Task Generic_commands_neither_show_nor_copy_the_root_of_a_tree(
+    public async Task Generic_commands_neither_expose_nor_copy_the_BTree_root_of_a_large_collection(
         string add,
         string type,
         string encoding,
@@ -183,7 +183,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         """{"a": ,inf, "b": ,1.5}""",
         "b a"
     )]
-    public async Task Every_interface_returns_the_members(
+    public async Task Every_client_interface_returns_the_members_of_a_collection(
         string add,
         EntryType type,
         string property,
@@ -220,7 +220,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
             Assert.Throws<InvalidOperationException>(entry.GetScores);
     }
 
-    // The elements form a tree with pages, and a response with all of them is streamed in more than one part.
+    // Adds enough elements that the collection is stored as a B-tree and a full read is streamed in several parts.
     private static async Task<string[]> AddNumbersAsync(RespTestClient client, string add)
     {
         string[] names = [.. Enumerable.Range(0, 3000).Select(i => $"1{i:d15}")];

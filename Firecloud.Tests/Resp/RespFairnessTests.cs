@@ -35,7 +35,7 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
-    public async Task FairWorkQueue_serves_only_other_principals_during_a_long_turn()
+    public async Task FairWorkQueue_serves_only_other_principals_while_one_principal_runs_a_long_work_item()
     {
         using var work = new FairWorkQueue();
         Task own;
@@ -55,7 +55,7 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
-    public async Task Server_delays_only_the_long_pipelines_of_a_user_who_has_too_many_parsed_commands()
+    public async Task Server_delays_only_long_pipelines_when_a_user_has_too_many_pending_commands()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
@@ -70,7 +70,7 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
-    public async Task Server_slows_down_large_commands_instead_of_evicting_them()
+    public async Task Server_throttles_clients_that_send_large_commands_instead_of_evicting_them()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             "memory = 16 MiB",
@@ -157,7 +157,7 @@ public sealed class RespFairnessTests
         );
     }
 
-    // Blocks the thread of the queue until the result is disposed.
+    // Blocks the work queue's thread until the returned object is disposed.
     internal static async Task<IDisposable> OccupyAsync(FairWorkQueue work, bool isLong = false)
     {
         var (started, occupation) = (

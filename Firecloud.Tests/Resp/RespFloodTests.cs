@@ -1,4 +1,4 @@
-// Tests that work which is cheap once, or which the client did not request, waits for its turn in the work queue.
+// Tests that floods of cheap commands and large push messages are scheduled through the fair work queue.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.TestSupport.Clusters;

@@ -59,7 +59,7 @@ public sealed class RespLargeCommandTests
     }
 
     [Fact]
-    public async Task Server_paces_rejected_input_even_if_the_client_reconnects()
+    public async Task Server_throttles_a_client_that_sends_invalid_input_even_if_it_reconnects()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         var server = cluster.Resp(0);
@@ -118,7 +118,7 @@ public sealed class RespLargeCommandTests
     }
 
     [Fact]
-    public async Task Reservations_match_the_results_of_EXEC_and_end_with_the_connection()
+    public async Task Reserved_memory_matches_the_EXEC_response_size_and_is_released_when_the_connection_closes()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 64 MiB", 1);
         await using var client = await cluster.ConnectAsync();
@@ -128,7 +128,7 @@ public sealed class RespLargeCommandTests
             ["MULTI"],
             .. Enumerable.Repeat(new[] { "GET", "k" }, 32),
         ]);
-        // The idle connection lets the test run EXEC itself, and so see the reservation before it is released.
+        // Wait until the connection is idle, then run EXEC directly to observe its memory reservation before it is released.
         await UntilAsync(() => connection.IsWaiting);
         var exec = CommandTable.Find("EXEC"u8)!;
         var call = new CommandCall(connection, exec, ["EXEC"u8.ToArray()]);

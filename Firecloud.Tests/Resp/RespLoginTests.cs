@@ -228,7 +228,7 @@ public sealed class RespLoginTests
         Assert.Equal("+PONG", await second.ExecuteAsync("PING"));
         Assert.Equal("+RESET", await second.ExecuteAsync("RESET"));
         await using var fourth = await LogInAsync();
-        // Another user takes the slot of the connection that has been idle for the longest time.
+        // A login by another user evicts the connection that has been idle the longest.
         await using var other = await cluster.ConnectAsync();
         Assert.Equal("+OK", await other.ExecuteAsync("AUTH", "other", "open sesame"));
         await Assert.ThrowsAnyAsync<IOException>(async () => _ = await client.ReadAsync() ?? throw new EndOfStreamException());

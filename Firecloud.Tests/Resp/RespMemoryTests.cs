@@ -202,8 +202,8 @@ public sealed class RespMemoryTests
         await WaitUntilAsync(() => cluster.Resp(0).Budget.Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
-    // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reservation after a second, so
-    // the next one is admitted.
+    // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reserved memory after one
+    // second, so the next client is admitted.
     [Fact]
     public async Task Server_keeps_serving_a_client_while_others_do_not_read_their_responses()
     {
@@ -249,7 +249,7 @@ public sealed class RespMemoryTests
         return account;
     }
 
-    // The budget has neither a work queue nor a pool, so its clients cannot wait.
+    // Creates a budget without a work queue or a reservation pool, for tests whose clients never have to wait.
     internal static ClientBudget CreateBudget(MemoryLimit memory) =>
         new(null!, memory, null!, TimeSpan.Zero, TimeProvider.System);
 

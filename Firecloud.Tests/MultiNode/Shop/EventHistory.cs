@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 
 namespace Firecloud.Tests.MultiNode.Shop;
 
-/// <summary>Event number <paramref name="Part"/> of the <paramref name="Parts"/> that one command writes atomically.</summary>
+/// <summary>An event that is number <paramref name="Part"/> in an atomic write of <paramref name="Parts"/> events.</summary>
 internal sealed record ItemAdded(int Command, int Part, int Parts);
 
 /// <summary>An event and its position in the journal.</summary>
@@ -27,7 +27,7 @@ internal sealed class EventHistory
 
     public ConcurrentQueue<EntityRecovery> Recoveries { get; } = [];
 
-    /// <summary>Returns the ways in which the result of a query by tag differs from the events that have the tag.</summary>
+    /// <summary>Returns the differences between the expected events and the events that a query by tag returned.</summary>
     public static IEnumerable<string> CheckTag(JournalEvent[] expected, TaggedEvent[] result)
     {
         var events = result.Select(tagged => tagged.Event).ToArray();
@@ -44,7 +44,10 @@ internal sealed class EventHistory
     public long GetHighestAcknowledged(string entity) =>
         Acknowledged.Where(a => a.Event.Entity == entity).Select(a => a.Event.SequenceNr).DefaultIfEmpty().Max();
 
-    /// <summary>Returns the violations in a replay of all entities. An unacknowledged write may be present or absent.</summary>
+    /// <summary>
+    /// Checks the replayed events of all entities and returns the consistency violations. An unacknowledged write may be present
+    /// or absent.
+    /// </summary>
     public IEnumerable<string> CheckJournal(JournalEvent[] journal)
     {
         var entities = journal.ToLookup(e => e.Entity);

@@ -12,7 +12,9 @@ using Firecloud.Persistence;
 
 namespace Firecloud.Tests.MultiNode.Shop;
 
-/// <summary>A sharded entity whose state is the list of its events, so that a recovery can hide no error.</summary>
+/// <summary>
+/// A sharded entity whose state is the full list of its events, so that any replay error is visible in the state.
+/// </summary>
 internal sealed class Cart : ReceivePersistentActor
 {
     private const int EventsPerSnapshot = 10;
@@ -120,7 +122,7 @@ internal sealed class CartProjection : ReceiveActor, IWithTimers
 
     protected override void PreStart() => Self.Tell("start");
 
-    // Compression keeps the events of a slow run within the value limit.
+    // The events are compressed so that they fit the value size limit even after a long test run.
     private static byte[] Encode(TaggedEvent[] events)
     {
         var bytes = new MemoryStream();

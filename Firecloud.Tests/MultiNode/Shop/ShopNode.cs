@@ -20,10 +20,10 @@ using AkkaCluster = Akka.Cluster.Cluster;
 
 namespace Firecloud.Tests.MultiNode.Shop;
 
-/// <summary>An application node of the shop, and the faults that a scenario can inject into it.</summary>
+/// <summary>A node of the sample shop application, with methods that inject faults into the node.</summary>
 internal sealed class ShopNode(IHost host, ActorSystem system, ActorSystem storeSystem)
 {
-    // Retries are frequent, but each timeout that would change the course of the scenario is long.
+    // Retry intervals are short to keep the test fast. Timeouts are long wherever their expiration would alter the scenario.
     private static readonly string Settings = $$"""
         akka { loglevel = WARNING, stdout-loglevel = OFF, loggers = [], log-dead-letters = off, test.startup-timeout = 60s }
         akka.coordinated-shutdown { run-by-actor-system-terminate = off, run-by-clr-shutdown-hook = off }
@@ -118,7 +118,9 @@ internal sealed class ShopNode(IHost host, ActorSystem system, ActorSystem store
             await transport.ManagementCommand(new SetThrottle(peer, ThrottleTransportAdapter.Direction.Both, Blackhole.Instance));
     }
 
-    /// <summary>Sets the fault of the links from this node's client or embedded node to the given Firecloud nodes.</summary>
+    /// <summary>
+    /// Injects or clears a fault on the links from this node's Firecloud client (or embedded node) to the given ports.
+    /// </summary>
     public async Task SetStoreFaultAsync(int[] ports, LinkFault? fault)
     {
         foreach (var port in ports)

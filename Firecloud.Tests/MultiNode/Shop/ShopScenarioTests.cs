@@ -19,7 +19,7 @@ namespace Firecloud.Tests.MultiNode.Shop;
 /// <summary>Runs a sharded, event-sourced service under faults, as described in docs/internals/testing.md.</summary>
 public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestKit(output), IAsyncLifetime
 {
-    // The application nodes in the order of their age. The oldest live node runs the shard coordinator and the projection.
+    // The application node indexes, oldest node first. The oldest live node runs the shard coordinator and the projection.
     private const int Killed = 0;
     private const int Isolated = 1;
     private const int Leader = 2;
@@ -141,7 +141,8 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
     {
         Step("Starting the service");
         _ports = [.. FreePorts.Tcp(8).Order()];
-        // An embedded cluster needs all three processes for its bootstrap, so the leader starts too but joins last.
+        // An embedded Firecloud cluster cannot bootstrap until all three nodes run. The future Akka leader therefore starts with
+        // the other two nodes, but joins the Akka cluster after them.
         var formed = FormClusterAsync();
         _nodes[Leader] = await StartNodeAsync(Leader, joinAfter: formed);
         await AwaitRegionsAsync(Killed, Isolated, Leader);
@@ -219,7 +220,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
         );
     }
 
-    // Returns a backup during which writes were acknowledged, and the events that were acknowledged before it.
+    // Takes a backup while writes continue. Returns the backup file and the events acknowledged before the backup began.
     private async Task<(string File, JournalEvent[] Required)> BackUpUnderLoadAsync()
     {
         var client = RemoteClient(LiveNodes);
@@ -280,7 +281,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
         Step("Checking");
         await _load.CancelAsync();
         await Task.WhenAll(_callers).WaitAsync(Timeout);
-        // The first round waits for pending writes, and the second recovers each cart with all of its events.
+        // Unload twice: the first call waits for pending writes, and the second makes each cart recover its complete history.
         await UnloadCartsAsync();
         await UnloadCartsAsync();
         var journal = await ReplayAsync();

@@ -545,7 +545,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             new Patch("responded = [|call.IsDone|] ?", "true")
         ) with
         {
-            UnitTest = "Owner_retransmits_a_call_to_members_whose_responses_no_longer_count",
+            UnitTest = "Owner_retransmits_a_request_to_members_that_lost_their_state_after_responding",
         },
         Create(
             "WatchWithoutLookBack",
