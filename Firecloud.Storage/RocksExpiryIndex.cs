@@ -3,11 +3,12 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Storage;
 
 /// <summary>
-/// Finds the keys with an expired value or overdue lock in the Expiry table and in the changes that are not synced yet.
+/// Finds keys whose value has expired or whose transaction lock is overdue. The search covers the Expiry table and the unsynced
+/// changes.
 /// </summary>
 /// <remarks>
 /// RocksDB keeps a marker for each deleted row until a compaction, and an iterator must step over every marker. The start of the
-/// table consists almost only of markers. The index therefore keeps the live rows of the part that it has read in memory.
+/// table consists almost entirely of markers. To avoid rescanning them, the index caches the live rows that it has read.
 /// </remarks>
 /// <param name="shards">The number of shards.</param>
 /// <param name="maxCachedRows">The maximum number of rows in memory.</param>
@@ -16,13 +17,13 @@ internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
     private static readonly Comparer<byte[]> Order = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
     private static readonly byte[] TableStart = RocksLayout.ExpiryKey(long.MinValue);
 
-    private readonly SortedSet<byte[]> _cached = new(Order); // All live rows before _unread.
+    private readonly SortedSet<byte[]> _cached = new(Order); // The live Expiry table rows that sort before _unread.
     private byte[] _unread = TableStart;
 
     /// <summary>Gets the number of times that the index has read the table.</summary>
     public int Scans { get; private set; }
 
-    /// <summary>Notes a change of a key's <see cref="Record.DueAt"/> time.</summary>
+    /// <summary>Updates the cached rows when a key's <see cref="Record.DueAt"/> time changes.</summary>
     public void OnReplaced(Key key, long before, long after)
     {
         if (before == after)
@@ -102,7 +103,7 @@ internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
             _cached.Remove(_unread = _cached.Max!);
     }
 
-    // The time is compared first, so that the write of a value that expires in the future allocates no row.
+    // Compares the time before building the row key, so that writing a value with a future expiration does not allocate.
     private byte[]? GetCachedRow(long time, Key key) =>
         time != 0 && time <= RocksLayout.ExpiryTimeOf(_unread) && GetRow(time, key) is var row && Order.Compare(row, _unread) < 0
             ? row

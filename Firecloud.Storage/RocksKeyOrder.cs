@@ -9,9 +9,10 @@ using RocksDbSharp;
 namespace Firecloud.Storage;
 
 /// <summary>
-/// Reads the keys of a RocksDB store in byte order or by leaf, and verifies that both orders list the same keys.
+/// Reads the keys of a RocksDB store in byte order or by Merkle tree leaf, and verifies that the Record and Index tables list the
+/// same keys.
 /// </summary>
-/// <param name="directory">The directory that decodes the rows.</param>
+/// <param name="directory">The open data directory, which provides the methods that decode rows.</param>
 /// <param name="db">The database.</param>
 /// <param name="options">The options of the store.</param>
 internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksStoreOptions options)
@@ -128,7 +129,7 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         }
     }
 
-    /// <summary>Creates the exception for a key that has only one of a record and an index row.</summary>
+    /// <summary>Creates the exception for a key that has a record but no index row, or vice versa.</summary>
     private StoreCorruptedException CreateMismatch(Key key, bool hasRecord) =>
         new(
             $"The key index in {options.DataDirectory} is corrupt. The key \"{Encoding.UTF8.GetString(key.Span)}\" ({Convert.ToHexString(key.Span)}) "

@@ -17,22 +17,23 @@ namespace Firecloud.Storage;
 
 internal enum RocksTable : byte
 {
-    // Maps a key to the stored record, as encoded by RecordCodec. This table must sort first. Every flushed file also has rows of
-    // other tables, so it would otherwise overlap all earlier records of an ascending stream, and compactions would rewrite them.
+    // Maps a key to the stored record, as encoded by RecordCodec. This table must sort first, because every flushed SST file also
+    // contains rows of other tables. If one of those sorted earlier, each new file would overlap all older records even when keys
+    // are written in ascending order, and compactions would keep rewriting those records.
     Record = (byte)'A',
     Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
-    Totals = (byte)'U', // Holds the totals over the keys of users.
-    PageTotals = (byte)'V', // Holds the totals over the pages of trees.
-    Garbage = (byte)'G', // Maps a key to its stored pages minus its referenced pages, if positive.
-    MissingPages = (byte)'M', // Maps a key to its stored pages minus its referenced pages, if negative.
+    Totals = (byte)'U', // Holds aggregate statistics for user keys.
+    PageTotals = (byte)'V', // Holds aggregate statistics for the B-tree pages of collections.
+    Garbage = (byte)'G', // Maps a collection's key to its surplus of B-tree pages (stored minus referenced).
+    MissingPages = (byte)'M', // Maps a collection's key to its shortfall of B-tree pages (stored minus referenced).
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
-    Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and a sequence number of the journal.
+    Leaf = (byte)'F', // Maps a Merkle tree leaf to its hash, its key count and a sequence number from the Leaves table.
 
-    // A ring buffer of recent Merkle tree updates. Each row holds its sequence number and leaves that one batch changed.
+    // A ring buffer of recent Merkle tree updates. Each row holds a sequence number and leaves changed by one write batch.
     Leaves = (byte)'J',
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
     Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
@@ -85,7 +86,10 @@ internal static class RocksLayout
 
     public static byte[] RecordKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Record, .. key];
 
-    /// <summary>Builds the key of the row that counts a collection's surplus pages (positive sign) or missing pages.</summary>
+    /// <summary>
+    /// Builds the key of the row that counts a collection's surplus B-tree pages if the sign is positive, or its missing pages
+    /// otherwise.
+    /// </summary>
     public static byte[] BalanceKey(ReadOnlySpan<byte> key, long sign) =>
         [(byte)(sign > 0 ? RocksTable.Garbage : RocksTable.MissingPages), .. key];
 

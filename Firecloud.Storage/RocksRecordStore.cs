@@ -160,7 +160,7 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <summary>Gets the number of record lookups that were passed to RocksDB.</summary>
     internal long RecordsRead { get; private set; }
 
-    /// <summary>Gets the scrub, or null if it is disabled or has not been created yet.</summary>
+    /// <summary>Gets the background corruption scan (scrub), or null if it is disabled or has not been created yet.</summary>
     internal RocksScrub? Scrub { get; private set; }
 
     /// <summary>Gets or sets a test hook that runs on the sync thread before each batch is written.</summary>

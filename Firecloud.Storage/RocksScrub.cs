@@ -2,9 +2,9 @@
 // have intact copies. RocksDB verifies the block checksums, and this class verifies the checksum of each value. The scrub does
 // not cover cached blocks, obsolete entries or the write-ahead log.
 //
-// The Record and Index tables must list the same keys, but a lookup per row would cost far more than the scan. Instead, each row
-// of either table toggles the hash of its key in the digest of its leaf, so that all digests are 0 after a pass. If a digest is
-// not 0, a second pass looks up the keys of that leaf to name the corrupt key.
+// The Record and Index tables must list the same keys, but a lookup per row would cost far more than the scan. Instead, the scrub
+// XORs each row's key hash into one digest per Merkle tree leaf, so matching rows of the two tables cancel out. If a digest is
+// not 0 after a pass, a second pass looks up the keys of that leaf to identify the corrupt key.
 //
 // Each step uses a new iterator, because a snapshot for the whole pass would prevent RocksDB from reclaiming disk space. A step
 // therefore first corrects the digests for the rows that were created or deleted behind the scrub's position.
@@ -112,7 +112,7 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
         }
     }
 
-    // Returns the number of bytes that the rate limit counts for the row.
+    // Verifies one row, and returns its cost in bytes for the rate limit.
     private long VerifyRow(ReadOnlySpan<byte> rowKey, ReadOnlySpan<byte> value)
     {
         directory.VerifyChecksum(rowKey, value);
@@ -122,7 +122,8 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
         if (!isRecord && rowKey[0] != (byte)RocksTable.Index)
             return cost;
         var key = new Key(rowKey[(isRecord ? 1 : RocksLayout.PrefixLength)..].ToArray());
-        // Record the sizes of large values for the request scheduler. After a restart, the scrub usually reads them first.
+        // Record the sizes of large values for the request scheduler. After a restart, the scrub usually reads a value before any
+        // client does.
         if (value.Length >= LargeValueSizes.MinBytes)
             largeValues.Set(key, value.Length);
         var leafIndex = GetLeafIndex(key);

@@ -72,7 +72,8 @@ internal sealed record RocksStoreOptions
     internal TimeSpan ScrubInterval { get; init; } = TimeSpan.FromHours(1);
 
     /// <summary>
-    /// Gets the minimum duration of a seek for which <see cref="EmptyIntervals"/> remembers the skipped interval.
+    /// Gets the threshold for a slow seek. If a seek takes at least this long, <see cref="EmptyIntervals"/> caches the empty key
+    /// interval that the seek skipped.
     /// </summary>
     internal TimeSpan SlowSeek { get; init; } = TimeSpan.FromMilliseconds(1);
 

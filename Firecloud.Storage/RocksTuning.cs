@@ -5,9 +5,9 @@ namespace Firecloud.Storage;
 
 internal static class RocksTuning
 {
-    // A table file is compacted if three quarters of its rows, or of any window of consecutive rows, are deletions. This
-    // reclaims space and removes deletion markers that would slow down scans. The window exceeds the number of pages in
-    // a write buffer, because the garbage collection of a busy tree would otherwise cause a compaction after every flush.
+    // A table file is compacted if three quarters of its rows, or of any window of consecutive rows, are deletions. This reclaims
+    // space and removes deletion markers that would slow down scans. The window exceeds the number of B-tree pages in a write
+    // buffer, because deleting a busy collection's obsolete pages would otherwise cause a compaction after every flush.
     private const int DeletionWindow = 32_768;
     private const double DeletionRatio = 0.75;
 
@@ -23,7 +23,7 @@ internal static class RocksTuning
     // Larger rows are stored in blob files, so that compaction moves only their keys (WiscKey, Lu et al. 2016).
     public const int MinBlobBytes = 4096;
 
-    // Small files let the garbage collection proceed in small steps, which matters on a nearly full disk.
+    // Small blob files let RocksDB reclaim space in small steps, which matters on a nearly full disk.
     public const int BlobFileBytes = 32 << 20;
 
     // The version is pinned, because a RocksDB update could raise the default and thereby prevent a rollback.
@@ -87,7 +87,7 @@ internal static class RocksTuning
         native.rocksdb_options_set_blob_gc_force_threshold(database.Handle, 0);
         native.rocksdb_options_set_blob_cache(database.Handle, cache);
         native.rocksdb_cache_destroy(cache); // The options keep their own references to the cache.
-        // By default, each table file contains the host name.
+        // Use a fixed host ID, because RocksDB would otherwise write the machine's host name into each table file.
         native.rocksdb_options_set_db_host_id(database.Handle, "firecloud\0"u8.ToArray());
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
         native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);

@@ -4,14 +4,16 @@ using RocksDbSharp;
 
 namespace Firecloud.Storage;
 
-/// <summary>Refuses a data directory of another storage format before anything can modify it or consider it corrupt.</summary>
+/// <summary>
+/// Rejects a data directory with an unsupported storage format before it can be modified or mistaken for a corrupt one.
+/// </summary>
 internal static class StoreFormat
 {
     private const string MarkerPrefix = "format-";
 
     /// <summary>
-    /// Gets the name of the empty file that states the format. Unlike the header, the name is readable if a later version has
-    /// changed the files of RocksDB, and it cannot be written partially.
+    /// Gets the name of the empty marker file, which includes the storage format number. Unlike the store header, a file name
+    /// cannot be partially written, and stays readable if a later version changes RocksDB's file formats.
     /// </summary>
     public static string MarkerFileName { get; } = $"{MarkerPrefix}{RocksLayout.Format}";
 

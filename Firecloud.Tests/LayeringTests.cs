@@ -107,7 +107,7 @@ public sealed partial class LayeringTests
 
     // The execution layer accounts for each command's processor time and memory, so that a handler cannot forget to do so.
     [Fact]
-    public void Command_handlers_do_not_use_the_account_or_the_batch_of_their_client()
+    public void Command_handlers_leave_resource_accounting_and_batching_to_the_execution_layer()
     {
         var project = ProductProject.Get("Firecloud.Server");
         var handlers = project.SourceFiles.Where(file => GetFolder(file) == "Resp/Commands").ToList();

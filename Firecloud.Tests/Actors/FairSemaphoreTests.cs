@@ -1,4 +1,4 @@
-// Tests the semaphore with each of the share rules that the product uses.
+// Tests FairSemaphore with each of the per-principal quota rules that Firecloud uses.
 using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
@@ -46,7 +46,7 @@ public sealed class FairSemaphoreTests
     }
 
     [Fact]
-    public async Task Http_user_waits_at_half_of_the_memory_while_other_users_proceed()
+    public async Task Http_user_waits_when_it_holds_half_of_the_memory_while_other_users_proceed()
     {
         var memory = RequestAccount.CreateMemory(100, _time);
         Assert.True(await AcquireAsync(memory, "ann", 50));

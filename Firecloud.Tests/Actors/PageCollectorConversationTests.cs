@@ -16,7 +16,9 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>Tests garbage collection in virtual time, on a store that starts with one deep tree and no garbage.</summary>
+/// <summary>
+/// Tests the garbage collection of B-tree pages in virtual time. The store starts with one deep B-tree and no garbage.
+/// </summary>
 public sealed class PageCollectorConversationTests : ConversationTestKit
 {
     private static readonly Key Key = GroupHarness.Key;
@@ -111,7 +113,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public void Collector_reports_the_age_of_work_that_a_backup_or_a_suspension_postpones(bool isBackup)
+    public void Collector_reports_how_long_a_backup_or_a_suspended_cell_has_postponed_its_work(bool isBackup)
     {
         var active = Membership;
         AddGarbage(Key, 40_000);

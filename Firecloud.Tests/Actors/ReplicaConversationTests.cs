@@ -140,7 +140,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Send(Item(ReplicaOperation.Accept, MasterBallot, record), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);
 
-        Advance(milliseconds: 6999); // The value expires after 2000 ms, and the owner's replica has 5000 ms to report it.
+        Advance(milliseconds: 6999); // The value expires after 2000 ms, and a non-owner then waits a 5000 ms grace period.
         Coordinators[Master].ExpectNoMsg();
 
         Advance(milliseconds: 251); // The replica checks for expired values every 250 ms.

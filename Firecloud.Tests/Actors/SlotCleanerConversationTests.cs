@@ -45,7 +45,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Cleaner_leaves_the_schedule_to_the_control_plane_until_its_requests_stop()
+    public void Cleaner_schedules_its_own_passes_only_after_the_control_plane_stops_requesting_them()
     {
         SendRemote(new CleanupRequest(), Client);
         SetReachable(1, 2, 3);
@@ -58,7 +58,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Cleaner_starts_one_pass_when_two_singletons_request_it()
+    public void Cleaner_starts_only_one_pass_for_two_consecutive_cleanup_requests()
     {
         SetReachable(1, 2, 3);
 
@@ -70,7 +70,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public async Task Cleaner_reads_only_the_unchanged_slots_and_a_limited_number_at_a_time()
+    public async Task Cleaner_reads_only_commit_slots_unchanged_since_the_last_pass_and_limits_concurrent_reads()
     {
         SetReachable(1, 2, 3);
         RangeEntry[] idle = [.. Enumerable.Range(1, 2 * SlotCleanerActor.MaxConcurrentSlots).Select(i => Slot(i, sequence: i))];

@@ -213,7 +213,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await cluster.UntilAsync(0, s => s.Members[3].Reachable && !s.Members[1].Reachable);
 
         var file = (await FirecloudBackup.BackupAsync(client, _directory)).File;
-        // The keys that member 3 has missed need a separate get, which must not change their position in the file.
+        // The backup fetches the keys that member 3 missed with separate gets, but must still write all keys in order.
         using (var reader = new BackupReader(file))
         {
             var keys = reader.ReadRecords().Select(r => Encoding.UTF8.GetString(r.Key)).ToArray();

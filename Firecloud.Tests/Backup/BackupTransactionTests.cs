@@ -71,7 +71,8 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        // Each value fills a page. The backup reads ahead, so it needs several pages to be unfinished at the restart.
+        // Each value fills one scan page. The backup reads ahead, so several pages are needed to keep it running until the
+        // restart.
         for (var i = 0; i < 5; i++)
             await client.PutAsync($"a{i}", new byte[10_000]);
         var restart = new Interruption(async () =>
@@ -95,7 +96,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
-    public async Task Backups_keep_the_total_when_they_run_concurrently_with_transfers()
+    public async Task Backups_preserve_the_total_balance_when_taken_during_account_transfers()
     {
         await SetBalancesAsync(100, 100, 100, 100, 100, 100);
         var backups = Task.WhenAll(Enumerable.Range(0, 2).Select(_ => BackUpRepeatedlyAsync()));
@@ -165,7 +166,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     [InlineData(true, true, false)]
     [InlineData(true, false, true)]
     [InlineData(false, true, true)]
-    public void SlotCleaner_keeps_a_commit_only_while_the_backup_that_recorded_it_runs(bool wasRecording, bool runs, bool deletes)
+    public void SlotCleaner_keeps_a_commit_record_only_while_a_running_backup_needs_it(bool wasRecording, bool runs, bool deletes)
     {
         var commit = new CommitRecord(1, [], CreateList(wasRecording));
         var list = runs ? CreateList(isRecording: false) : null;
@@ -220,7 +221,8 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         Assert.Equal(isAllowed, caller.GetDenial(request) is null);
     }
 
-    // The state byte follows the 16-byte ID. Only a client from before version 1.0 writes the state 2.
+    // Encodes a list with one running backup, whose state byte follows its 16-byte ID. Only clients older than version 1.0 write
+    // state 2 (recording).
     private static byte[] CreateList(bool isRecording) => [.. new byte[16], (byte)(isRecording ? 2 : 4), .. new byte[12]];
 
     private static OperationResult Done(byte[]? value) => new(ResultKind.Done) { Outcome = Outcome.Applied, Value = value };

@@ -15,7 +15,8 @@ public sealed class ClusterSnapshotTests
     private static readonly Configuration OneNode = new([new Member("a", 1)], new Votes([1]), StoreFixture.Shards);
 
     [Fact]
-    public void Snapshot_has_a_prepared_write_if_its_leader_has_committed() => AssertSaved(committedAttempt: 7, expected: 2);
+    public void Snapshot_includes_a_prepared_write_if_its_transaction_has_committed() =>
+        AssertSaved(committedAttempt: 7, expected: 2);
 
     [Fact]
     public void Snapshot_omits_a_prepared_write_if_another_attempt_has_committed() =>

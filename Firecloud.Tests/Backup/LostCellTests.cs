@@ -8,7 +8,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Backup;
 
-/// <summary>Tests the partial backup and the restore of one cell in the cases that the runbook's test does not reach.</summary>
+/// <summary>
+/// Tests edge cases of backing up a cluster that has lost a cell, and of restoring that cell. The runbook's test covers the main
+/// case.
+/// </summary>
 public sealed class LostCellTests : IDisposable
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
@@ -79,7 +82,7 @@ public sealed class LostCellTests : IDisposable
         await cluster.CrashAsync(0);
         cluster.StartNode(0);
 
-        // The other keys exist only in the file, as if the source had not copied them yet.
+        // The other keys exist only in the backup file, as if the source cell had not yet copied them to the target cell.
         await new CellRestore(client, 0) { AllowsOtherCluster = true }.RunAsync(WriteForeignBackup(), null, default);
 
         Assert.Equal("new", (await client.GetAsync(moved[0]))?.Text);

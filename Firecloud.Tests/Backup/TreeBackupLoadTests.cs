@@ -12,7 +12,9 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Backup;
 
-/// <summary>Tests a backup of collections that Redis clients change while their garbage is collected without delay.</summary>
+/// <summary>
+/// Tests a backup while Redis clients modify collections and obsolete B-tree pages are garbage-collected without delay.
+/// </summary>
 public sealed class TreeBackupLoadTests : IAsyncLifetime
 {
     private const int Count = 600;
@@ -104,7 +106,7 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
             await ExecuteAsync(node, ["EVAL", TakeJob, "5", .. Keys]);
     }
 
-    // Records the pages of the key's current tree. The test must track them itself, because a client cannot list pages.
+    // Records the pages of the key's current B-tree. The test must track them itself, because a client cannot list them.
     private async Task AddSeenPagesAsync(string key)
     {
         if (await TreeSamples.GetRootAsync(_client, key) is not { } record)
@@ -118,7 +120,7 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
         }
     }
 
-    // Runs the nodes' collector without its grace period, and returns the number of deleted pages.
+    // Garbage-collects B-tree pages without the usual grace period, and returns the number of deleted pages.
     private async Task<long> CollectAsync()
     {
         var (shards, deleted) = (_cluster.Node(0).Configuration.Shards, 0L);

@@ -13,8 +13,9 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class TreeBackupTests : IDisposable
 {
-    // Each element count takes a different restore path: the tree fits into its root, its pages are written while the key is
-    // locked, or the restore must register itself to protect the pages from garbage collection.
+    // Each element count takes a different restore path. The smallest collection fits into its B-tree root. The medium one is
+    // written while its key is locked. For the largest, the restore registers itself to protect the B-tree pages from garbage
+    // collection.
     private static readonly int[] Counts = [2, 150, 2100];
 
     private static readonly BackupRecord[] Samples =
@@ -29,7 +30,7 @@ public sealed class TreeBackupTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Restore_rebuilds_trees_for_other_limits_and_resumes_only_if_their_elements_are_unchanged()
+    public async Task Restore_rebuilds_B_trees_for_the_target_page_size_and_resumes_only_if_their_elements_are_unchanged()
     {
         await using var source = await InProcessCluster.StartAsync([1]);
         await using var target = await InProcessCluster.StartAsync([1], SmallPages);

@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Backup;
 
-/// <summary>Creates, reads and damages the trees of a cluster.</summary>
+/// <summary>Creates, reads and corrupts collections that are stored as B-trees.</summary>
 internal static class TreeSamples
 {
     public const string SmallPages = "firecloud.limits.value = 512";
@@ -60,7 +60,7 @@ internal static class TreeSamples
     public static async Task<BackupRecord> GetRootAsync(FirecloudClient client, string key) =>
         BackupRecord.From(new Key(key), await client.RunAsync(key, Operation.Get, null, default))!;
 
-    /// <summary>Deletes the last leaf of a tree's last index.</summary>
+    /// <summary>Corrupts a collection by deleting its last B-tree leaf page.</summary>
     public static async Task DeletePageAsync(FirecloudClient client, BackupRecord record)
     {
         var root = TreeRoot.Decode(record.ValueKind, record.Value);

@@ -1,4 +1,4 @@
-// Tests the parts of backup and restore that handle trees, without a cluster.
+// Tests how backup and restore handle collections that are stored as B-trees. The tests use no cluster.
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;

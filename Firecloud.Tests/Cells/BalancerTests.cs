@@ -24,7 +24,7 @@ public sealed class BalancerTests
     private long _nowMs;
 
     [Fact]
-    public void Balancer_asks_no_node_and_reports_nothing_when_the_cluster_is_healthy()
+    public void Balancer_contacts_no_node_and_reports_nothing_when_the_cluster_is_healthy()
     {
         Assert.Empty(Survey().GetCellsToAsk());
         Assert.Null(Plan().Decision);
@@ -177,7 +177,7 @@ public sealed class BalancerTests
     }
 
     [Fact]
-    public void Balancer_replaces_members_and_drains_cells_of_a_thousand_nodes()
+    public void Balancer_replaces_members_and_drains_cells_in_a_thousand_node_cluster()
     {
         const int Cells = 250;
         _map = CreateMap(Cells, shards: 1000);

@@ -7,11 +7,11 @@ using static Firecloud.Tests.Cells.SampleMaps;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the commands that change the map, and the planning of moves.</summary>
+/// <summary>Tests the admin commands that change the cluster map, and the planning of shard moves.</summary>
 public sealed class CellChangeTests
 {
     [Fact]
-    public void Enable_creates_the_map_without_an_epoch_change_once_the_node_has_joined()
+    public void Enable_command_creates_the_cluster_map_in_the_same_epoch_and_requires_a_cluster_ID()
     {
         var (record, enable) = (new ConfigurationRecord(Make.Configuration(Shards)), new CellRequest(CellCommand.Enable));
 
@@ -22,7 +22,7 @@ public sealed class CellChangeTests
     }
 
     [Fact]
-    public void Add_reuses_the_nodes_but_not_the_number_of_a_removed_cell()
+    public void Adding_a_cell_can_reuse_the_nodes_but_not_the_ID_of_a_removed_cell()
     {
         var map = Execute(CreateMap().WithState(1, CellState.Removed), Add(GetMembers(1)));
 

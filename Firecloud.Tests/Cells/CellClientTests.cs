@@ -73,7 +73,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await AssertResumeAsync(client, staying, moving);
         await AssertServersAsync(cluster, staying, moving);
 
-        // The lease is too long for a renewal to find the deletion, so only the watch of the lock can report it.
+        // No lease renewal is due during the test, so the holder can detect the deletion of its lock only by watching the key.
         Assert.True(held.IsHeld);
         Assert.Null(await embedded.TryLockAsync(lockName));
         var deletion = Firecloud.Protocol.Model.Operation.Delete();
@@ -161,7 +161,8 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await cluster.UntilMovesFinishedAsync();
     }
 
-    // Waits until the watch has processed the end of the last move, which it has once its resume token fits the final map.
+    // Waits until the watch has processed the end of the last shard move, that is, until a resume token matches the final cluster
+    // map.
     private static async Task UntilWatchIsSettledAsync(RecordedWatch watch, FirecloudClient client, string key)
     {
         await UdpSystem.Until(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");

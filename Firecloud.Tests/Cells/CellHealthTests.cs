@@ -9,11 +9,13 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests how nodes and the doctor report a cell that is suspended or contradicts the map.</summary>
+/// <summary>
+/// Tests how nodes and the doctor command report a cell that is suspended or whose state contradicts the cluster map.
+/// </summary>
 public sealed class CellHealthTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]
-    public void Comparison_reports_each_contradiction_but_not_a_map_that_is_only_newer_or_older()
+    public void Cluster_map_comparison_reports_contradictions_but_not_a_map_that_is_merely_newer_or_older()
     {
         var map = SampleMaps.CreateMap(cells: 2);
         var moved = map.Seal([3], target: 1, epoch: 5);

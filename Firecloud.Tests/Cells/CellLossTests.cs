@@ -13,7 +13,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests cells that lose all of their stores or recover from an outdated one.</summary>
+/// <summary>Tests cells that lose the data of all their members, or that recover from an outdated store.</summary>
 public sealed class CellLossTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
@@ -119,7 +119,7 @@ public sealed class CellLossTests
     }
 
     [Fact]
-    public async Task Heartbeats_deliver_a_revision_that_a_member_has_missed()
+    public async Task Heartbeats_deliver_a_configuration_revision_that_a_member_has_missed()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], onDisk: true);
         await cluster.CrashAsync(1);
@@ -157,7 +157,7 @@ public sealed class CellLossTests
         Assert.Equal(PlacementStatus.Merging, accepted!.Configuration.Placement.Status);
     }
 
-    // Returns one key of each cell.
+    // Grows the cluster to two cells, and returns one key from each cell.
     private static async Task<string[]> GrowAsync(InProcessCluster cluster)
     {
         if (!cluster.IsUp(4))

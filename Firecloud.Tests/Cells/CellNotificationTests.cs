@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the Redis and HTTP notifications of a node in cell 0. Both parts share one move, which never ends.</summary>
+/// <summary>Tests the Redis and HTTP notifications of a node in cell 0 during a shard move that never finishes.</summary>
 public sealed class CellNotificationTests
 {
     private const string Settings = """

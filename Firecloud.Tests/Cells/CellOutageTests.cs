@@ -18,7 +18,8 @@ public sealed class CellOutageTests
         var settings = $"{TestCells.FastMoves}\nfirecloud.resp.listen = \"127.0.0.1:0\"";
         await using var cluster = await InProcessCluster.StartAsync(settings: settings, spares: 4);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        // These transactions fill the client's pool of commit slots. Half of those slots then move to the new cell.
+        // These transactions fill the client's pool of commit slots, the reserved keys that record transaction outcomes. Half of
+        // those keys then move to the new cell.
         await Task.WhenAll(Keys[..16].Select(key => WriteAsync(client, key, $"{{{key}}}other")));
         await cluster.AddCellAsync(1);
         await cluster.BalanceAsync();
@@ -27,7 +28,7 @@ public sealed class CellOutageTests
         await cluster.StartRespServerAsync(node);
         await using var redis = await cluster.ConnectAsync(node);
         Assert.DoesNotContain(await RunPipelineAsync(redis), reply => reply[0] == '-');
-        // An idle client refreshes its map only every two seconds, so it might not know cell 1 yet.
+        // Make the client discover cell 1 now, because an idle client refreshes its cluster map only every two seconds.
         await client.GetManyAsync(Keys);
 
         using var stop = new CancellationTokenSource();

@@ -11,12 +11,14 @@ using static Firecloud.Tests.Cells.SampleMaps;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests a client's gateway together with its links to the other cells. The home cell is cell 0.</summary>
+/// <summary>
+/// Tests how a client's gateway routes requests to cells. The client's seed nodes are in cell 0, its home cell.
+/// </summary>
 public sealed class CellRoutingTests
 {
     private static readonly Member OtherMaster = GetMembers(1)[0];
 
-    // The first attempt of a write can execute only if the gateway knows a ballot.
+    // Announces the shard owner's ballot, which the gateway must know before the first attempt of a write can execute.
     private static readonly Announcement KnownBallot = new(MovedShard, Make.Ballot(4), RecordVersion.None);
 
     private readonly LargeValueSizes _largeValues = new();
@@ -25,7 +27,7 @@ public sealed class CellRoutingTests
 
     public CellRoutingTests()
     {
-        // The window holds only a few requests.
+        // Use a small flow-control window, so that only a few requests can be in flight.
         var limits = GatewayHarness.Limits with { WindowBytes = 4096, ReserveBytes = 0, LargeValues = _largeValues };
         _gateway = new Gateway(CreateMap().Cells[0].Configuration, self: -1, gatewayId: 7, limits, new Random(1));
         _links = new CellLinks(_gateway, frameBytes: 1 << 16, _ => true);
@@ -33,7 +35,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Retry_keeps_its_identity_when_it_follows_the_shard_to_another_cell()
+    public void Retry_keeps_its_request_ID_when_its_shard_moves_to_another_cell()
     {
         Confirm(CreateMap());
         _gateway.OnAnnouncement(0, new Announcement(MovedShard, Make.Ballot(4), Make.Version(4, 9)));
@@ -64,7 +66,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Gateway_sends_a_pull_to_the_source_of_the_move_even_if_its_map_shows_a_release()
+    public void Gateway_pulls_a_record_from_the_source_cell_even_if_its_cluster_map_shows_the_move_as_finished()
     {
         Confirm(CreateSealedMap().Release(source: 0));
 
@@ -90,7 +92,7 @@ public sealed class CellRoutingTests
     [Theory]
     [InlineData(false, ResultKind.Refused)]
     [InlineData(true, null)]
-    public void Unavailable_source_refuses_a_write_only_if_no_attempt_may_have_run(bool mayHaveRun, object? expected)
+    public void Write_is_refused_for_an_unavailable_source_cell_only_if_it_cannot_have_run(bool mayHaveRun, object? expected)
     {
         _gateway.OnAnnouncement(0, KnownBallot);
         var call = Submit(MovedKey);
@@ -148,7 +150,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Retries_stay_within_the_window_while_their_cell_changes_its_epoch()
+    public void Retries_stay_within_the_flow_control_window_while_their_cell_changes_its_epoch()
     {
         Confirm(CreateSealedMap());
         for (var i = 0; i < 50; i++)

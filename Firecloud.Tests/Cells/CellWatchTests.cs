@@ -1,4 +1,4 @@
-// Tests the parts of watches and published messages that concern several cells, on virtual time.
+// Tests watches and publish/subscribe across several cells, in virtual time.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
@@ -91,7 +91,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void Hub_rejects_only_the_watches_of_a_key_that_it_cannot_read()
+    public void WatchHub_rejects_only_the_watches_that_cover_an_unreadable_key()
     {
         var harness = new WatchHubHarness(Rules.Protocol);
         var started = harness.StartWatch();
@@ -110,7 +110,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void Watch_stalls_while_its_cell_is_suspended_and_has_a_gap_in_the_next_incarnation()
+    public void Watch_stalls_while_its_cell_is_suspended_and_needs_a_full_read_after_the_cell_recovers()
     {
         var (harness, coverage) = (new WatchHubHarness(Rules.Protocol), StartWatch(Unmoved));
         var started = harness.StartWatch();
@@ -127,7 +127,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void Hub_wakes_its_watcher_and_stops_reading_a_sealed_shard()
+    public void WatchHub_notifies_its_watcher_and_stops_reading_a_shard_that_starts_moving_away()
     {
         var harness = new WatchHubHarness(Rules.Protocol);
         harness.Hub.SetConfiguration(Home, harness.NowMs);
@@ -172,7 +172,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void ChangeLog_reports_a_pulled_value_that_replaces_another_ingested_value()
+    public void ChangeLog_reports_a_value_pulled_from_the_source_cell_when_it_replaces_an_older_copy()
     {
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(new Placement(1, Sealed));

@@ -9,7 +9,9 @@ using static Firecloud.Tests.Cells.SampleMaps;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the merging and the encoding of maps, and the roles and epochs that follow from a map.</summary>
+/// <summary>
+/// Tests how cluster maps are merged and encoded, and how a cell derives its shard roles and its epoch from a map.
+/// </summary>
 public sealed class ClusterMapTests
 {
     private static readonly Codec Codec = new(4, Shards);
@@ -71,7 +73,7 @@ public sealed class ClusterMapTests
     }
 
     [Fact]
-    public void Every_cell_serves_its_configuration_key_but_no_other_key_of_the_pinned_shard()
+    public void Every_cell_serves_its_configuration_key_but_only_cell_0_serves_the_rest_of_that_shard()
     {
         var cell = new Placement(1, CreateMap());
 
@@ -80,11 +82,11 @@ public sealed class ClusterMapTests
     }
 
     [Theory]
-    [InlineData(0, 4, 5, 0)] // The source.
-    [InlineData(1, 1, 5, 0)] // The target skips to the epoch of the seal.
+    [InlineData(0, 4, 5, 0)] // Cell 0 is the source of the shard move.
+    [InlineData(1, 1, 5, 0)] // The target cell skips ahead to the epoch in which the move started.
     [InlineData(1, 9, 10, 0)]
     [InlineData(2, 1, 1, 1)] // The move does not involve this cell.
-    public void MapChange_starts_an_epoch_only_if_a_role_changes(int cell, uint epoch, uint nextEpoch, uint nextRevision)
+    public void MapChange_starts_an_epoch_only_if_a_shard_role_changes(int cell, uint epoch, uint nextEpoch, uint nextRevision)
     {
         var map = CreateMap(cells: 3);
 
@@ -95,7 +97,7 @@ public sealed class ClusterMapTests
     }
 
     [Fact]
-    public void MapChange_overrules_the_members_that_the_cell_has_forgotten_in_a_forced_recovery()
+    public void MapChange_supersedes_a_membership_change_that_was_lost_in_a_forced_recovery()
     {
         var record = CreateMap().ToRecord(1);
         var forgotten = record.Next([.. GetMembers(1)[..3], new Member("new", 1)], [2, 1, 1, 1]).Configuration.Placement.Map;

@@ -132,7 +132,7 @@ public sealed class ControlPlaneTests
     }
 
     [Fact]
-    public async Task Spare_found_through_DNS_stays_live_and_returns_when_its_cell_never_starts()
+    public async Task Spare_that_joins_through_DNS_stays_live_and_becomes_a_spare_again_if_its_cell_never_starts()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1], settings: TestSpares.Settings, spares: 3);
         await using var spares = new TestSpares(cluster);
@@ -220,7 +220,7 @@ public sealed class ControlPlaneTests
     [Fact]
     public async Task Downed_control_system_restarts_and_bootstraps_again_when_half_of_the_members_fail()
     {
-        // The resolver keeps the half with the lowest control address, so the survivor downs itself.
+        // The split brain resolver keeps the half with the lowest Akka.Cluster address, so the surviving node downs itself.
         var ports = FreePorts.Udp(2).Order().ToArray();
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings, onDisk: true);
         for (var node = 0; node < 2; node++)

@@ -162,7 +162,8 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     }
 
     /// <summary>
-    /// Two cells whose move is never released. Half of the keys were created after the seal, and others were deleted.
+    /// A two-cell cluster with a shard move that never finishes. Half of the keys were created after the move started, and some
+    /// other keys were deleted.
     /// </summary>
     public sealed class UnfinishedMove : IAsyncLifetime
     {

@@ -12,8 +12,8 @@ using Xunit;
 namespace Firecloud.Tests.Cells;
 
 /// <summary>
-/// Connects the readers of a node in cell 0 to a reader in cell 1. Each cell has one store, and the two members that the view
-/// lists for cell 1 share that cell's reader. The shard that is not pinned moves from cell 0 to cell 1.
+/// Tests range reads from a node in cell 0 that also need cell 1. Each cell has one store, and both simulated members of cell 1
+/// share one reader. One shard moves from cell 0 to cell 1, and the other stays in cell 0.
 /// </summary>
 public sealed class CrossCellReaderTests
 {
@@ -28,7 +28,7 @@ public sealed class CrossCellReaderTests
     private static readonly int Moving = 1 - Initial.PinnedShard;
     private static readonly ClusterMap Sealed = Initial.Seal([Moving], 1, 2);
 
-    // The maps before the move, after the seal, after the release, and after the seal of a move back to cell 0.
+    // The cluster map at each step of a shard move: not started, in progress, finished, and moving back to cell 0.
     private static readonly ClusterMap[] Steps = [Initial, Sealed, Sealed.Release(0), Sealed.Release(0).Seal([Moving], 0, 4)];
 
     private readonly Configuration[] _configurations = [Create(0, 1), Create(1, 1).WithPlacement(new Placement(1, Initial))];
@@ -66,7 +66,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Theory, InlineData(1, 7), InlineData(1, 1000), InlineData(2, 7), InlineData(2, 1000)]
-    public void Read_in_leaf_order_returns_each_key_once_and_asks_only_the_cells_of_its_shard(int step, int limit)
+    public void Read_in_Merkle_leaf_order_returns_each_key_once_and_contacts_only_cells_with_the_shard(int step, int limit)
     {
         Arrange(step, step);
         var found = new List<string>();
@@ -100,7 +100,7 @@ public sealed class CrossCellReaderTests
     [InlineData(1, 2, false, 60)]
     [InlineData(2, 2, false, 60)]
     [InlineData(2, 2, true, 60)]
-    public void Read_returns_every_key_once_when_the_roles_cover_all_shards(int source, int target, bool isReverse, int limit)
+    public void Read_returns_every_key_once_when_the_cells_cover_all_shards(int source, int target, bool isReverse, int limit)
     {
         Arrange(source, target);
 
@@ -112,9 +112,9 @@ public sealed class CrossCellReaderTests
 
     [Theory]
     [InlineData(1, 0, 1)] // The target has not imported the shard.
-    [InlineData(2, 1, 2)] // The source has released the shard, but the target's listing may be older than the copy.
+    [InlineData(2, 1, 2)] // The source cell has finished the move, but the target may have listed its keys before that.
     [InlineData(3, 1, 3)] // The two cells are importing the shard in different moves.
-    [InlineData(1, 1, 0)] // The node's map does not show the move.
+    [InlineData(1, 1, 0)] // The reading node's cluster map does not show the shard move.
     public void Read_waits_and_restarts_when_a_shard_is_not_covered(int source, int target, int known)
     {
         Arrange(source, target);
@@ -155,7 +155,7 @@ public sealed class CrossCellReaderTests
     public void Read_misses_no_keys_when_the_import_ends_during_a_response()
     {
         Arrange(2, 1);
-        // Each prefix takes one round, so the target lists the first prefix before it has all keys.
+        // The prefixes are read one after another, so the target cell lists the first prefix before it has imported all keys.
         Start(All, new RangeScope([Make.Bytes("k0"), Make.Bytes("k1")]));
         DeliverRequests();
         ServePages(1);
@@ -189,7 +189,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Fact]
-    public void Cell_ends_its_response_and_reports_the_earlier_roles_when_its_epoch_changes()
+    public void Cell_returns_a_partial_response_with_its_previous_shard_roles_when_its_epoch_changes()
     {
         Arrange(0, 0);
         KeyInterval[] scope = [KeyInterval.ForPrefix(Make.Bytes("k0")), KeyInterval.ForPrefix(Make.Bytes("k1"))];
@@ -205,7 +205,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Fact]
-    public void Read_returns_only_the_keys_in_the_scope_and_adds_up_the_statistics()
+    public void Read_returns_only_keys_with_the_permitted_prefixes_and_adds_up_the_statistics()
     {
         Arrange(1, 2);
         Start(All with { WithStatistics = true }, new RangeScope([Make.Bytes("k01"), Make.Bytes("k19")]));
@@ -266,7 +266,7 @@ public sealed class CrossCellReaderTests
     }
 
     [Fact]
-    public void Read_is_refused_at_its_deadline_when_a_shard_stays_uncovered()
+    public void Read_is_refused_at_its_deadline_when_no_cell_accounts_for_a_shard()
     {
         Arrange(1, 0);
         Start(All with { TimeoutMs = 500 });
@@ -325,8 +325,8 @@ public sealed class CrossCellReaderTests
     private CellView CreateView() =>
         new(new Placement(0, _knownMap), new Dictionary<int, IReadOnlyList<Member>> { [1] = _responsive });
 
-    // Installs a step of the move in each cell. During a move, a third of the shard's keys is in the source, a third is in the
-    // target, and a third is in both cells.
+    // Puts each cell at the given step of the shard move. During a move, a third of the shard's keys are only in the source cell,
+    // a third only in the target cell, and a third in both.
     private void Arrange(int source, int target, string value = "v")
     {
         _knownMap = Steps[Math.Max(source, target)];

@@ -53,7 +53,7 @@ public sealed class GroupsAcrossCellsTests
     }
 
     [Fact]
-    public void Pipeline_waits_only_for_a_group_that_uses_the_same_cells()
+    public void Pipeline_waits_only_for_a_command_group_that_uses_the_same_cells()
     {
         var shared = SampleMaps.GetKeys(SampleMaps.PinnedShard).First();
         Assert.NotNull(_queue.Add(new TestPipeline(shared, SampleMaps.MovedKey)));

@@ -13,7 +13,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests how the source of a move sends its records, and how the replicas of the target store them.</summary>
+/// <summary>Tests how the source cell of a shard move sends its records, and how the target cell's replicas store them.</summary>
 public sealed class IngestTests
 {
     private const uint MoveEpoch = 5;
@@ -42,7 +42,7 @@ public sealed class IngestTests
     }
 
     [Fact]
-    public void Replica_keeps_the_tombstone_of_a_pulled_key()
+    public void Replica_does_not_overwrite_a_tombstone_with_a_record_from_the_source_cell()
     {
         var replica = StartTarget(new Placement(1, Sealed));
         StoreFixture.Put(_store, MovedKey, Make.BlindWriteRecord(CreateVersion(MoveEpoch), null));
@@ -67,7 +67,7 @@ public sealed class IngestTests
     [InlineData("not started"), InlineData("settled"), InlineData("restoring"), InlineData("source lost state")]
     [InlineData("other move"), InlineData("other cluster"), InlineData("other shard")]
     [InlineData("no member"), InlineData("other cell"), InlineData("full disk"), InlineData("not voting")]
-    public void Replica_ignores_an_Ingest(string reason)
+    public void Replica_ignores_an_Ingest_message_that_is_invalid_or_cannot_be_applied(string reason)
     {
         var map = reason switch
         {
@@ -104,7 +104,7 @@ public sealed class IngestTests
     }
 
     [Fact]
-    public void Source_ingests_only_the_decided_values_of_sealed_shards_that_have_no_lock_and_no_lease()
+    public void Source_cell_sends_only_chosen_values_without_a_lock_or_lease_in_Ingest_messages()
     {
         Key[] keys = [.. GetKeys(MovedShard).Take(5).Order(Key.ByBytes)];
         var held = new TransactionLock(new(1, 1), Value.Version, 1, 250);
@@ -141,7 +141,7 @@ public sealed class IngestTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Source_that_has_lost_state_uses_only_gets(bool isSuspended)
+    public void Source_cell_that_has_lost_state_copies_keys_with_gets_instead_of_Ingest_messages(bool isSuspended)
     {
         StoreFixture.Put(_store, MovedKey, Value);
 
@@ -177,7 +177,7 @@ public sealed class IngestTests
     }
 
     [Fact]
-    public void Source_bounds_its_window_and_waits_for_the_slowest_replica_only_while_it_responds()
+    public void Source_cell_limits_messages_in_flight_and_waits_for_the_slowest_replica_only_while_it_responds()
     {
         foreach (var key in GetKeys(MovedShard).Take(500))
             StoreFixture.Put(_store, key, new() { Version = Value.Version, Value = new byte[10_000] });
@@ -259,7 +259,7 @@ public sealed class IngestTests
         return copy;
     }
 
-    // All members of the source have the same records.
+    // Responds to the page requests as if all members of the source cell had the same records.
     private void ServePages(ReReplication copy, ConfigurationRecord record)
     {
         while (copy.PageRequests is [var (member, request), ..])

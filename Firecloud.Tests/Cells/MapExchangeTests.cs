@@ -9,7 +9,9 @@ using static Firecloud.Tests.Cells.SampleMaps;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the exchange of maps on virtual time. Each member has its own reconfigurator and its own exchange.</summary>
+/// <summary>
+/// Tests how cells exchange cluster maps, in virtual time. Each member has its own Reconfigurator and MapExchange.
+/// </summary>
 public sealed class MapExchangeTests
 {
     private readonly List<TestCell> _cells = [];
@@ -76,7 +78,7 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Recovered_cell_overwrites_the_record_that_an_abandoned_member_had_accepted()
+    public void Recovered_cell_overwrites_a_stale_configuration_accepted_by_an_excluded_member()
     {
         Start(CreateMap(), CreateMap());
         Suspend(0, PlacementStatus.Merging);
@@ -88,7 +90,7 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Resumed_cell_supersedes_a_seal_that_no_other_cell_had_merged()
+    public void Resumed_cell_cancels_a_shard_move_that_no_other_cell_knew_about()
     {
         Start(CreateMap(), CreateMap());
         Suspend(0, PlacementStatus.Merging);
@@ -99,7 +101,7 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Empty_source_of_a_move_neither_copies_nor_releases_its_shards()
+    public void Source_cell_that_restarts_empty_neither_copies_nor_releases_its_moving_shards()
     {
         Start(CreateMap(), CreateSealedMap());
         Suspend(0, PlacementStatus.Empty);
@@ -148,7 +150,7 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Cell_ignores_a_map_of_another_cluster_or_with_exhausted_numbers()
+    public void Cell_ignores_a_map_from_another_cluster_or_with_a_counter_at_its_maximum()
     {
         var map = CreateMap();
         Start(map, map);
@@ -188,7 +190,7 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Draining_cell_is_not_removed_if_another_cell_has_already_sealed_a_shard_for_it()
+    public void Draining_cell_is_not_removed_if_another_cell_has_started_moving_a_shard_to_it()
     {
         var map = CreateMap(cells: 3).Merge(CreateSealedMap().Release(source: 0));
         Start(map.WithState(2, CellState.Draining), map.Seal([MovedShard], target: 2, epoch: 6), map);

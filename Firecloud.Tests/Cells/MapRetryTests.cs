@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests how a member repeats a change of the map that has failed or has not been installed.</summary>
+/// <summary>Tests how a member retries a cluster map update that has failed or has not been installed.</summary>
 public sealed class MapRetryTests
 {
     private static readonly Configuration Home = new([new Member("a", 1)], new Votes([1]), shards: 4);
@@ -32,7 +32,7 @@ public sealed class MapRetryTests
     }
 
     [Fact]
-    public void Reconfigurator_repeats_the_broadcast_of_a_record_until_the_record_is_installed()
+    public void Reconfigurator_rebroadcasts_a_configuration_until_it_is_installed()
     {
         var next = First.WithEpoch(2);
         _reconfigurator.OnTick(0, [0]);

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Cells;
 public sealed class MapRightsTests
 {
     [Fact]
-    public async Task Only_a_peer_with_the_secret_of_the_members_can_change_the_map()
+    public async Task Cluster_map_can_be_changed_only_with_the_members_secret()
     {
         // The settings let clients reach the master actor, so that the test exercises the actor's own checks.
         await using var cluster = await InProcessCluster.StartAsync(

@@ -14,7 +14,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests on virtual time that a move progresses on slow nodes, and that it does not stop other work.</summary>
+/// <summary>Tests in virtual time that a shard move makes progress on slow nodes and does not block other work.</summary>
 public sealed class MoveProgressTests
 {
     private const int TickMs = 50;
@@ -34,7 +34,7 @@ public sealed class MoveProgressTests
     }
 
     [Fact]
-    public void Replica_serves_one_page_per_flush_and_skips_repeated_and_abandoned_requests()
+    public void Replica_serves_one_range_page_per_flush_and_skips_duplicate_and_abandoned_requests()
     {
         var store = new Replicas(Source).Stores[0];
         store.Identity = new StoreIdentity(1) { ClusterId = ClusterId, JoinedInEpoch = Source.Members[0].JoinedInEpoch };
@@ -51,7 +51,7 @@ public sealed class MoveProgressTests
     }
 
     [Fact]
-    public void Get_uses_a_pull_that_the_source_needs_seconds_to_serve()
+    public void Get_of_a_moving_key_succeeds_when_the_source_cell_takes_seconds_to_respond()
     {
         var target = new Node(cell: 1);
         var get = target.Get(MovedKey);
@@ -64,7 +64,7 @@ public sealed class MoveProgressTests
     }
 
     [Fact]
-    public void Copied_key_is_served_immediately_while_requests_for_a_silent_source_exceed_all_limits()
+    public void Target_cell_serves_a_copied_key_immediately_while_requests_to_an_unresponsive_source_cell_pile_up()
     {
         var target = new Node(cell: 1);
         target.Get(MovedKey);
@@ -83,7 +83,7 @@ public sealed class MoveProgressTests
     }
 
     [Fact]
-    public void Range_read_of_a_sealed_shard_limits_its_gets_and_returns_the_completed_rounds_when_it_times_out()
+    public void Range_read_of_a_moving_shard_limits_its_gets_and_returns_a_partial_result_when_it_times_out()
     {
         var stores = new Replicas(Source).Stores;
         Key[] keys = [.. GetKeys(MovedShard).Take(1000).OrderBy(key => key.ToString(), StringComparer.Ordinal)];
@@ -104,7 +104,7 @@ public sealed class MoveProgressTests
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task Expired_keys_of_a_sealed_shard_are_reported_once_and_do_not_hide_other_keys(string kind)
+    public async Task Expired_keys_of_a_moving_shard_are_reported_once_and_do_not_hide_other_keys(string kind)
     {
         using var fixture = new StoreFixture();
         var (store, staying) = (fixture.Open(kind), GetKeys(PinnedShard).First());
@@ -118,7 +118,7 @@ public sealed class MoveProgressTests
         Put(staying, expiresAt: 200);
 
         Assert.Equal([staying], Scan(times: 1).Distinct());
-        Assert.Equal([staying], Scan(times: 1)); // A report can be lost, so it is repeated.
+        Assert.Equal([staying], Scan(times: 1)); // An expired key is reported again, because a report can be lost.
 
         void Put(Key key, long expiresAt) => StoreFixture.Put(store, key, Stored.WithVersion(Stored.Version, expiresAt));
 
@@ -127,7 +127,7 @@ public sealed class MoveProgressTests
     }
 
     [Fact]
-    public void Source_makes_the_target_read_an_expired_key_of_a_sealed_shard()
+    public void Source_cell_sends_a_get_to_the_target_cell_when_a_key_in_a_moving_shard_expires()
     {
         var source = new Node(cell: 0);
 
@@ -138,7 +138,8 @@ public sealed class MoveProgressTests
         Assert.Equal((MovedKey, true), (sent.Key, sent.Operation.IsGet));
     }
 
-    // The master of one cell of the move, whose replicas respond immediately. The other cell responds only through ServePull.
+    // Simulates the master of the source or target cell of a shard move. Its replicas respond immediately, but the other cell
+    // responds only when the test calls ServePull.
     private sealed class Node
     {
         private readonly Replicas _replicas;

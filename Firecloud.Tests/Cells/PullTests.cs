@@ -11,7 +11,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the owners of the source and the target while a shard is being moved.</summary>
+/// <summary>Tests how the target cell of a shard move fetches (pulls) records from the source cell on demand.</summary>
 public sealed class PullTests
 {
     // The value is larger than the values that an ordinary quorum read returns to another member.
@@ -33,7 +33,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Get_returns_a_pulled_record_with_its_old_version_after_a_quorum_of_the_target_has_accepted_it()
+    public void Get_returns_a_moved_record_with_its_original_version_after_a_quorum_of_the_target_cell_accepts_it()
     {
         _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(Stored, IsUnaccepted: false));
         Submit(1, Operation.Get);
@@ -49,7 +49,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Retry_finds_its_first_attempt_in_the_pulled_record()
+    public void Retry_is_deduplicated_when_the_source_cell_applied_its_first_attempt()
     {
         _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(Stored, IsUnaccepted: false));
         Submit(9, Make.Put(Value));
@@ -61,7 +61,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Retry_is_unknown_if_the_source_may_have_purged_its_first_attempt()
+    public void Retry_has_an_unknown_outcome_if_the_source_cell_may_have_purged_the_record_of_its_first_attempt()
     {
         _source.Replicas.Stores[0].RaisePurgeWatermark(MovedShard, Stored.Version);
         Submit(9, Make.Put(Value));
@@ -86,7 +86,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Source_rejects_ordinary_requests_and_the_pulls_that_do_not_belong_to_its_export()
+    public void Source_cell_serves_a_moving_shard_only_to_Pull_operations_of_the_current_move()
     {
         (OwnerHarness Cell, Operation Operation)[] rejected =
         [
@@ -109,7 +109,7 @@ public sealed class PullTests
     [InlineData(RefusalCode.NoQuorum, ReplyStatus.SourceUnavailable)]
     [InlineData(RefusalCode.TimedOut, ReplyStatus.Busy)]
     [InlineData(RefusalCode.Busy, ReplyStatus.Busy)]
-    public void Failed_pull_makes_the_gateway_try_again_unless_the_source_is_unavailable(object reason, object status)
+    public void Request_is_retried_after_a_failed_record_pull_unless_the_source_cell_is_unavailable(object reason, object status)
     {
         Submit(1, Make.Put("v"));
 
@@ -120,7 +120,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Malformed_pull_result_counts_as_an_unavailable_source()
+    public void Source_cell_is_treated_as_unavailable_when_it_returns_a_malformed_record()
     {
         Submit(1, Operation.Get);
 
@@ -131,7 +131,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Requests_that_wait_for_a_pull_count_towards_the_memory_limit_until_the_pull_ends()
+    public void Requests_count_towards_the_memory_limit_while_they_wait_for_a_record_from_the_source_cell()
     {
         for (var number = 1ul; number <= 20; number++)
             Submit(number, Make.Put(Value));
@@ -144,7 +144,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Target_with_full_disks_pulls_a_record_for_a_delete_but_not_for_a_get()
+    public void Target_cell_with_full_disks_pulls_a_record_from_the_source_cell_for_a_delete_but_not_for_a_get()
     {
         _target.Proposer.Context.Reachability.DiskFullMembers = [0, 1, 2];
 
@@ -194,7 +194,7 @@ public sealed class PullTests
 
         Submit(1, commit);
 
-        // The log has no entry for the lock, as after a restart or many other writes.
+        // Start with a change log that has no entry for the lock, as happens after a restart or many other writes.
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(_target.Replicas.Configuration.Placement);
         log.Add(MovedKey, _target.Replicas.Stores[0].Get(MovedShard, MovedKey).Record, before);
@@ -202,7 +202,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Pull_and_restore_require_the_secret_of_the_members()
+    public void Pull_and_Restore_operations_require_the_members_secret()
     {
         Operation[] operations = [Operation.Pull(5), Restore(1)];
         foreach (var request in operations.Select(operation => Make.Request(1, operation)))
@@ -237,7 +237,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Get_that_waits_for_a_lost_source_returns_the_restored_value()
+    public void Get_that_waits_for_a_lost_source_cell_returns_the_restored_value()
     {
         Submit(1, Operation.Get);
         Submit(2, Restore(1));
@@ -250,7 +250,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Restore_writes_nothing_if_its_pull_was_never_sent()
+    public void Restore_of_a_moving_key_writes_nothing_if_the_request_to_the_source_cell_was_never_sent()
     {
         Submit(1, Restore(1));
 
@@ -276,7 +276,7 @@ public sealed class PullTests
             }
         );
 
-    // Submits a retry to the target, and completes the Prepare call.
+    // Submits a retried request to the target cell, and completes its Prepare phase.
     private void Submit(ulong number, Operation operation)
     {
         _target.Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, mode: RequestMode.MustOwn, key: MovedKey));

@@ -33,7 +33,9 @@ internal static class SampleMaps
             [.. Enumerable.Repeat(ShardLocation.Initial, shards)]
         );
 
-    /// <summary>Creates a map in which cell 0 has sealed <see cref="MovedShard"/> for cell 1 in epoch 5.</summary>
+    /// <summary>
+    /// Creates a cluster map in which <see cref="MovedShard"/> started moving from cell 0 to cell 1 in epoch 5.
+    /// </summary>
     public static ClusterMap CreateSealedMap() => CreateMap().Seal([MovedShard], target: 1, epoch: 5);
 
     public static ClusterMap WithState(this ClusterMap map, int cell, CellState state) =>

@@ -23,7 +23,7 @@ public sealed class ShardEraserTests : IDisposable
     [Theory]
     [InlineData("memory")]
     [InlineData("disk")]
-    public void Eraser_removes_a_shard_only_after_its_release(string kind)
+    public void Eraser_removes_a_shard_only_after_its_move_has_finished(string kind)
     {
         var store = _fixture.Open(kind);
         Fill(store, GetKeys(MovedShard).Take(600));
@@ -42,7 +42,7 @@ public sealed class ShardEraserTests : IDisposable
     [Theory]
     [InlineData("memory")]
     [InlineData("disk")]
-    public void Eraser_discards_only_the_records_from_before_the_return_of_a_shard(string kind)
+    public void Eraser_discards_only_the_old_records_when_a_shard_moves_back_to_its_cell(string kind)
     {
         var store = _fixture.Open(kind);
         Fill(store, GetKeys(MovedShard).Take(10));
@@ -121,7 +121,7 @@ public sealed class ShardEraserTests : IDisposable
     }
 
     [Fact]
-    public void Key_count_has_duplicates_until_a_departed_shard_is_erased()
+    public void Key_count_includes_duplicates_until_the_source_cell_has_erased_a_moved_shard()
     {
         var (store, configuration) = (_fixture.Open("memory"), Released.ToRecord(0, epoch: 8).Configuration);
         store.Identity = new StoreIdentity(1) { ClusterId = 1 };

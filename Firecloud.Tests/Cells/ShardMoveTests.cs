@@ -47,7 +47,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Move_finishes_when_both_masters_fail_after_the_seal()
+    public async Task Shard_move_finishes_when_the_masters_of_both_cells_fail_during_the_move()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, spares: 4);
         await WriteKeysAsync(cluster);

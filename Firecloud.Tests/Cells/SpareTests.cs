@@ -10,7 +10,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the settings, the assignment and the files of a spare node.</summary>
+/// <summary>Tests a spare node's settings, its files, and its assignment to a cell.</summary>
 public sealed class SpareTests
 {
     private const string Join = "firecloud.join { address = \"s:1\", seeds = [\"a:1\"] }\n";
@@ -31,7 +31,7 @@ public sealed class SpareTests
     [InlineData("s", false, true)]
     [InlineData("other", true, true)]
     [InlineData("other", false, false)]
-    public void Spare_discards_an_assignment_only_when_it_has_another_address_and_no_store(
+    public void Spare_discards_a_cell_assignment_only_if_it_is_for_another_address_and_no_store_exists(
         string host,
         bool hasStore,
         bool isKept
@@ -68,7 +68,7 @@ public sealed class SpareTests
     }
 
     [Fact]
-    public void Assignment_yields_the_settings_of_the_member_and_keeps_the_data_directory()
+    public void Cell_assignment_turns_spare_settings_into_member_settings_with_the_same_data_directory()
     {
         Config config = Join + "firecloud.storage.data-dir = \"/data/é \\\"{node}\"";
         var spare = NodeSettings.From(config);
@@ -103,7 +103,7 @@ public sealed class SpareTests
     [InlineData(0, false)]
     [InlineData(1, false)]
     [InlineData(2, true)]
-    public void Empty_store_installs_only_a_record_of_its_own_cell(int cell, bool isInstalled)
+    public void Empty_store_installs_only_a_configuration_of_its_own_cell(int cell, bool isInstalled)
     {
         var own = SampleMaps.CreateMap(cells: 3).ToRecord(cell: 2).Configuration;
         using var store = new MemoryRecordStore(own.Shards, own.Members.Count) { Identity = new StoreIdentity(1) };

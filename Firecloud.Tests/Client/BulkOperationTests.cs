@@ -21,7 +21,7 @@ public sealed class BulkOperationTests
     [InlineData(0, 1020)]
     [InlineData(100_000, 11)]
     [InlineData(1 << 20, 1)]
-    public async Task BulkWriter_grows_its_batches_up_to_a_limit_in_bytes(int valueLength, int largestBatch)
+    public async Task BulkWriter_grows_its_batches_up_to_a_byte_limit(int valueLength, int largestBatch)
     {
         await CreateWriter().RunAsync(CreatePuts(30_000, valueLength));
         Assert.Equal((30_000, largestBatch), (_step.Records, _batches.Max(batch => batch.Count)));
@@ -103,7 +103,7 @@ public sealed class BulkOperationTests
     }
 
     [Fact]
-    public async Task RestoreTarget_refuses_to_resume_if_an_interrupted_restore_cannot_explain_a_missing_key()
+    public async Task RestoreTarget_refuses_to_resume_if_a_missing_key_cannot_have_been_in_flight_at_the_interruption()
     {
         Assert.Equal(0, await CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight));
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight + 1));

@@ -6,8 +6,8 @@ namespace Firecloud.Tests.Client;
 internal delegate Task ClientMethod(IFirecloudClient client, StoreKey key, CancellationToken token);
 
 /// <summary>
-/// One call of each client operation, for tests of the rules that all operations share. The name of a call starts with the name
-/// of its method.
+/// Provides a sample call for each client operation, to test the rules that all operations share. Each dictionary key starts with
+/// the name of the called method.
 /// </summary>
 internal static class ClientCalls
 {

@@ -90,7 +90,7 @@ public sealed class ClientExpiryTests(SingleNodeFixture fixture)
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Increment_counts_in_a_window_that_starts_with_the_first_increment(bool remote)
+    public async Task Increment_keeps_the_expiration_that_the_first_increment_set(bool remote)
     {
         var (client, window, end) = (remote ? fixture.Remote : fixture.Local, Expiry.After(Minute), Now + Minute);
         Assert.Equal(1, await client.IncrementAsync(_key, 1, window));

@@ -172,7 +172,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task TransactAsync_rethrows_only_the_exception_of_a_run_with_valid_reads()
+    public async Task TransactAsync_rethrows_an_exception_from_its_function_only_if_the_reads_were_not_stale()
     {
         var thrown = await Assert.ThrowsAsync<InvalidDataException>(() =>
             RunTwiceAsync(
@@ -336,7 +336,8 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
 
     private async Task<string> ReadAsync() => Describe(await Other.GetManyAsync([A, B, C]));
 
-    // Another client changes A after the first run has read it, so the second run starts while the written keys are locked.
+    // Forces the transaction function to run twice by changing key A after the first run has read it. During the second run, the
+    // transaction holds locks on the keys that the first run wrote.
     private Task RunTwiceAsync(Func<ITransaction, int, Task> function, bool remote = true, CancellationToken token = default)
     {
         var runs = 0;

@@ -9,7 +9,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-/// <summary>Tests the client on lists and large collections. The node's small value limit makes the trees deep.</summary>
+/// <summary>
+/// Tests the client on lists and large collections. The node's small value size limit makes their B-trees deep.
+/// </summary>
 [Collection(nameof(SingleNode))]
 public sealed class ClientTreeTests(SingleNodeFixture fixture)
 {
@@ -22,7 +24,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         Enumerable.Range(0, count).ToDictionary(i => (StoreKey)$"field{i}", i => (StoreValue)$"{i}");
 
     [Theory, InlineData(true), InlineData(false)]
-    public async Task Hash_methods_work_before_and_after_a_hash_becomes_a_tree(bool remote)
+    public async Task Hash_methods_work_before_and_after_a_hash_grows_into_a_B_tree(bool remote)
     {
         var (client, fields) = (remote ? _client : fixture.Local, CreateFields(2500));
         foreach (var (name, value) in fields.Take(70))
@@ -47,7 +49,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Entry_of_a_tree_is_a_summary_in_every_result()
+    public async Task Operations_return_a_summary_instead_of_the_fields_of_a_large_hash()
     {
         const string Summary = "(hash, count 200)";
         await _client.HashSetAsync(_key, CreateFields(200));
@@ -107,7 +109,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Tree_keeps_its_sliding_expiration_and_works_in_transactions()
+    public async Task Large_collection_keeps_its_sliding_expiration_and_works_in_transactions()
     {
         await _client.HashSetAsync(_key, CreateFields(200));
         Assert.True(await _client.ExpireAsync(_key, Expiry.Sliding(TimeSpan.FromHours(1))));
@@ -205,7 +207,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         );
         Assert.Equal(new CollectionElement("a"), await _client.ElementsAsync($"{_key}s").SingleAsync());
 
-        // The positions of a changed list have shifted, so its reader must not continue.
+        // Modifying a list shifts the element positions, so an enumeration in progress must not continue.
         await using var uncached = FirecloudClient.For(fixture.Cluster.System(0));
         var reader = await CollectionReader.OpenAsync(uncached.Operations, _key, default);
         await redis.ExecuteAsync("LPUSH", _key, "first");
@@ -215,7 +217,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Reader_continues_with_the_current_root_when_a_page_has_been_deleted()
+    public async Task Reader_continues_from_the_current_root_when_a_B_tree_page_has_been_deleted()
     {
         var store = await CreateStoreAsync();
         var (all, chunks, replaced) = (await OpenAsync(), await OpenAsync(), await OpenAsync());
@@ -232,7 +234,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Read_is_refused_when_a_page_of_the_current_root_is_missing()
+    public async Task Read_is_refused_when_a_page_of_the_current_B_tree_is_missing()
     {
         var store = await CreateStoreAsync();
         await DeleteTopPagesAsync(await _client.RunAsync(_key, Operation.Get, null, default));
@@ -268,7 +270,8 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         return store;
     }
 
-    // Responds to a direct edit synchronously, so that a call has joined its group when the method returns.
+    // Completes each single-request collection edit synchronously with NeedsTree, so that the client has already queued the edit
+    // in a command group when the client method returns.
     private sealed class InterceptingStore(IStore inner) : IStore
     {
         private readonly TaskCompletionSource<Action> _held = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -288,7 +291,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         public static bool IsCommit(PendingRequest request) =>
             TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(request.Operation.Value);
 
-        /// <summary>Holds the first matching phase, and returns the action that releases it.</summary>
+        /// <summary>Holds back the first batch with a matching request, and returns the action that releases it.</summary>
         public Task<Action> Hold(Func<PendingRequest, bool> matches)
         {
             _holds = matches;

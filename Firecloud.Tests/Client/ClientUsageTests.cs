@@ -45,7 +45,7 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public async Task Watch_shares_no_key_with_its_caller(bool remote)
+    public async Task Watch_does_not_share_key_arrays_with_its_caller(bool remote)
     {
         var (client, key) = (remote ? fixture.Remote : fixture.Local, Encoding.UTF8.GetBytes(_key));
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));
@@ -57,7 +57,7 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Txn_includes_the_calls_that_precede_its_execution_when_their_results_are_discarded()
+    public async Task Txn_builder_methods_mutate_the_instance_but_do_not_affect_an_execution_in_flight()
     {
         var txn = new Txn();
         txn.If(TxnCondition.Absent(_key));
@@ -126,7 +126,7 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Overloads_accept_framework_types_and_a_trailing_token()
+    public async Task Overloads_accept_framework_types_and_a_trailing_cancellation_token()
     {
         var (token, hour) = (CancellationToken.None, TimeSpan.FromHours(1));
         List<string> keys = [_key + "a", _key + "b", _key + "c"];

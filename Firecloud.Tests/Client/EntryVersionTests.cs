@@ -52,7 +52,7 @@ public sealed partial class EntryVersionTests
     }
 
     [Fact]
-    public void Versions_are_ordered_by_age_and_the_default_is_None()
+    public void Versions_are_ordered_from_oldest_to_newest_and_the_default_is_None()
     {
         Assert.True(Older < Newer && Older <= Newer && Newer > Older && Newer >= Older && Older != Newer);
         Assert.Equal([EntryVersion.None, Older, Newer], new[] { Newer, default, Older }.Order());

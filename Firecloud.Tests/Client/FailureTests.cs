@@ -121,7 +121,7 @@ public sealed class FailureTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Embedded_node_keeps_the_original_comparison_when_the_caller_reuses_its_array_after_an_unknown_outcome()
+    public async Task Embedded_node_keeps_the_expected_value_when_the_caller_reuses_its_array_after_an_unknown_outcome()
     {
         var expected = "old"u8.ToArray();
         var deleting = Client.CompareAndDeleteAsync("k", expected);
@@ -186,7 +186,7 @@ public sealed class FailureTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task WithTimeout_changes_the_timeout_of_the_view_only_and_does_not_own_the_connection()
+    public async Task WithTimeout_returns_a_client_that_has_its_own_timeout_and_does_not_own_the_connection()
     {
         var view = ((IFirecloudClient)Client).WithTimeout(TimeSpan.FromMilliseconds(123));
         await view.DisposeAsync();
@@ -301,7 +301,7 @@ public sealed class FailureTests : IAsyncLifetime
         return await result;
     }
 
-    // Returns the next write request. A preceding read finds no value.
+    // Returns the next write request. If the client reads the key first, the read is completed with no value.
     private async Task<PendingRequest> NextWriteAsync()
     {
         var request = await _node.NextAsync();

@@ -76,7 +76,7 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Update_throws_and_writes_nothing_when_the_new_value_is_default_memory()
+    public async Task Update_throws_and_writes_nothing_when_the_new_value_is_a_default_ReadOnlyMemory()
     {
         await _client.PutAsync(_key, "v");
         ReadOnlyMemory<byte> missing = default; // C# compiles the null in "condition ? null : memory" to this value.

@@ -56,7 +56,7 @@ public sealed class LockNamespaceTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task FIRECLOUD_LOCK_excludes_the_client_for_the_requested_duration()
+    public async Task Redis_lock_command_blocks_other_holders_for_the_requested_duration()
     {
         await using var redis = await _cluster.ConnectAsync();
         foreach (var (command, seconds) in new[] { ("FIRECLOUD.LOCK", 100), ("FIRECLOUD.RENEW", 200) })
@@ -104,7 +104,7 @@ public sealed class LockNamespaceTests : IAsyncLifetime
         await held.DisposeAsync();
         while ((await NextAsync(oneLock)).Kind != WatchEventKind.Deleted)
         {
-            // The node has published the release when this loop ends, so any event for the lock would precede the marker.
+            // When this loop ends, the node has published the lock's release, so any lock event would precede the next write.
         }
 
         await _client.PutAsync("marker", "value");

@@ -135,7 +135,7 @@ public sealed class NetworkTests
     [Theory]
     [InlineData("127.0.0.1")]
     [InlineData("::1")]
-    public async Task Client_selects_the_family_on_which_the_node_listens_when_a_name_has_both(string listening)
+    public async Task Client_selects_the_address_family_of_the_node_when_a_name_resolves_to_IPv4_and_IPv6(string listening)
     {
         var (address, port) = (IPAddress.Parse(listening), FreePorts.Udp(1)[0]);
         IPAddress[] both = [IPAddress.Loopback, IPAddress.IPv6Loopback];
@@ -173,7 +173,7 @@ public sealed class NetworkTests
     }
 
     [Fact]
-    public async Task SeedNodes_rejects_a_member_of_another_cluster_when_the_seed_is_forwarded()
+    public async Task SeedNodes_rejects_a_member_of_another_cluster_when_the_seed_is_behind_a_port_forwarder()
     {
         await using var application = new ApplicationSystem(Options);
         Address seed = new("akka.udp", "firecloud", "a", 1),
@@ -271,7 +271,7 @@ public sealed class NetworkTests
     }
 
     [Fact]
-    public async Task Discovery_replaces_a_probed_session_when_a_seed_has_the_same_name()
+    public async Task Discovery_replaces_an_existing_session_when_a_seed_advertises_the_same_address()
     {
         var port = FreePorts.Udp(1)[0];
         await using var client = UdpSystem.Start();
@@ -342,7 +342,7 @@ public sealed class NetworkTests
         Assert.True(held.IsHeld);
     }
 
-    // The status and doctor commands print this survey.
+    // Asserts that every node appears in the cluster survey, which the status and doctor commands print.
     private static async Task AssertSurveyIsHealthyAsync(FirecloudClient client, string[] seeds, InProcessCluster cluster)
     {
         var survey = await ClusterSurvey.RunAsync(client, seeds, Timeout, null, CancellationToken.None);

@@ -14,7 +14,8 @@ public sealed class RoundTripCountTests
     // The number of requests that a node sends in one round trip: one to each of the three other members.
     private const int OneRoundTrip = 3;
 
-    // Retransmission is delayed, and hedging and Accepts are immediate, so that message counts do not depend on response times.
+    // These settings postpone retransmissions and send hedged requests and Accepts without delay, so that message counts do not
+    // depend on response times.
     private const string Settings =
         "firecloud { shards = 1, advanced.coordinator { retransmit-after = 60 s, hedge-after = 0 s, accept-delay = 0 s } }";
 

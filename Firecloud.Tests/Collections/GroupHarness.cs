@@ -5,7 +5,9 @@ using Firecloud.TestSupport.Data;
 
 namespace Firecloud.Tests.Collections;
 
-/// <summary>Runs command groups one at a time against a dictionary, and counts their page requests.</summary>
+/// <summary>
+/// Runs command groups one at a time against an in-memory dictionary, and counts their B-tree page reads and writes.
+/// </summary>
 internal sealed class GroupHarness
 {
     public static readonly Key Key = new("k");
@@ -40,7 +42,7 @@ internal sealed class GroupHarness
     public OperationResult[] Run(params IEnumerable<Operation> operations) =>
         RunCommands(operations.Select(operation => new[] { (Key, operation) }));
 
-    /// <summary>Runs commands of several operations, and returns the last result of each.</summary>
+    /// <summary>Runs commands that each consist of several operations, and returns each command's last result.</summary>
     public OperationResult[] RunCommands(params IEnumerable<(Key Key, Operation Operation)[]> operations)
     {
         Command[] commands = [.. operations.Select(each => new Command(each))];

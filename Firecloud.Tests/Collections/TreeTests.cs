@@ -11,7 +11,7 @@ public sealed class TreeTests
     private const int SmallValueBytes = 512;
 
     [Theory, InlineData(1), InlineData(2), InlineData(3)]
-    public void List_agrees_with_an_array(int seed)
+    public void B_tree_list_behaves_like_an_array(int seed)
     {
         var (random, store, model, maxHeight) = (new Random(seed), new GroupHarness(SmallValueBytes), new List<string>(), 0);
         for (var step = 0; step < 400; step++)
@@ -33,7 +33,7 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(1), InlineData(5), InlineData(1000)]
-    public void Sorted_set_agrees_with_a_flat_value(int scoreCount)
+    public void Sorted_set_behaves_the_same_as_a_B_tree_and_as_a_single_value(int scoreCount)
     {
         var (random, store) = (new Random(scoreCount), new GroupHarness(SmallValueBytes, new PageCache(20_000)));
         byte[]? flat = null;
@@ -59,7 +59,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Group_fetches_the_pages_of_all_commands_in_one_round_per_level()
+    public void Command_group_fetches_the_pages_for_all_commands_in_one_round_trip_per_B_tree_level()
     {
         var store = CreateSet(100_000, 1 << 20);
         store.Rounds = 0;
@@ -73,7 +73,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Long_queue_writes_few_pages_per_element()
+    public void Long_queue_writes_few_B_tree_pages_per_element()
     {
         var store = new GroupHarness(1 << 20);
         store.Run(Push(100_000, 40));
@@ -141,7 +141,7 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(1, true), InlineData(2, false)]
-    public void Absent_page_restarts_a_read_once_and_then_counts_as_corruption(int absences, bool succeeds)
+    public void Missing_B_tree_page_restarts_a_read_once_and_then_counts_as_corruption(int absences, bool succeeds)
     {
         var store = CreateSet(1000, SmallValueBytes);
         store.Intercept = (key, _) => PageKeys.Contains(key.Span) && absences-- > 0 ? OperationResult.Applied : null;
@@ -150,7 +150,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Large_write_takes_a_longer_lock_before_it_stores_pages()
+    public void Large_write_locks_its_key_with_a_longer_timeout_before_it_stores_B_tree_pages()
     {
         var (store, timeoutMs) = (new GroupHarness(1 << 20), 0);
         store.Intercept = (key, operation) =>
@@ -164,7 +164,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Consecutive_IDs_share_pages()
+    public void Adding_consecutive_integers_to_a_set_writes_few_B_tree_pages()
     {
         var store = CreateSet(100_000, 1 << 20);
         store.PagePuts = 0;
@@ -173,7 +173,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Page_put_with_an_unknown_outcome_is_repeated()
+    public void B_tree_page_write_is_retried_after_an_unknown_outcome()
     {
         var (store, failures) = (new GroupHarness(SmallValueBytes), 5);
         store.Intercept = (key, _) => PageKeys.Contains(key.Span) && failures-- > 0 ? OperationResult.Unknown("lost") : null;
@@ -182,7 +182,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Damaged_pages_cause_only_refusals()
+    public void Corrupt_B_tree_pages_cause_refusals_instead_of_exceptions()
     {
         var (random, store, refusals) = (new Random(1), new GroupHarness(SmallValueBytes), 0);
         store.Run(CollectionEdit.Add(Enumerable.Range(0, 100).Select(i => (Bytes($"{i}"), i % 5.0)), ScoreOptions.None));
@@ -202,7 +202,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Work_on_fetched_pages_ends_at_the_timeout()
+    public void Command_times_out_even_while_it_processes_already_fetched_B_tree_pages()
     {
         var store = CreateSet(5000, 1 << 20);
         var read = CollectionOperation.Read(null, set =>
@@ -269,7 +269,7 @@ public sealed class TreeTests
                 .Select(m => (GetName(m), m.Score, collection.GetRank(m), collection.Find([.. m.Name])?.Score))
         );
 
-    // A few names share a prefix that is longer than a page.
+    // A few element names share a prefix that is longer than a B-tree page.
     private static string CreateName(Random random, int count) =>
         $"{random.Next(count)}".PadLeft(random.Next(40) == 0 ? 200 : 0, 'x');
 

@@ -12,7 +12,7 @@ public sealed class CommandReferenceTests
     private const int MinUsesOfCommonOption = 10;
 
     [Fact]
-    public void Command_page_is_current()
+    public void Command_reference_page_is_up_to_date()
     {
         var commands = GetCommands(CommandTree.Create(), "firecloud").ToList();
         var common = commands

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Commands;
 public sealed class LocalClusterTests
 {
     [Fact]
-    public void Local_cluster_has_the_default_addresses_of_the_scripts()
+    public void LocalCluster_uses_the_same_default_addresses_as_the_shell_scripts()
     {
         var (cluster, script) = (new LocalCluster(), File.ReadAllText(Path.Combine(Command.Root, "scripts", "config.sh")));
         Assert.Contains($"SERVERS:-{string.Join(' ', cluster.Members)}}}", script, StringComparison.Ordinal);

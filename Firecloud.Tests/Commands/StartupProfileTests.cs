@@ -64,7 +64,7 @@ public sealed class StartupProfileTests : IDisposable
     [LinuxFact]
     public async Task StartupProfile_is_disabled_when_the_cache_belongs_to_another_user()
     {
-        // Only root can give a directory away. Other users test with the temporary directory, which belongs to root.
+        // Only root can change a directory's owner. For other users, the test uses /tmp, which belongs to root.
         var foreign = Environment.IsPrivilegedProcess ? _home : "/tmp";
         if (Environment.IsPrivilegedProcess)
         {
@@ -75,7 +75,8 @@ public sealed class StartupProfileTests : IDisposable
         Assert.Empty(Directory.GetFileSystemEntries(_home));
     }
 
-    // Starts a profile with a substitute for the runtime, which notes the profile that it reads and writes the given recording.
+    // Starts a startup profile with a fake .NET runtime, which remembers the profile that it loads and writes the given
+    // recording.
     private StartupProfile? Start(string command, string recording, string? configuredCache = null)
     {
         var file = "";

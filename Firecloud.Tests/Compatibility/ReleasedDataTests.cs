@@ -52,7 +52,7 @@ public sealed class ReleasedDataTests : IDisposable
             ReserveBytes = 3 << 20,
         };
 
-    // The short journal makes the store write rows of the Leaf table.
+    // A one-row ring buffer of Merkle tree updates overflows quickly, so the store also writes rows to the Leaf table.
     private RocksStoreOptions SpareStore =>
         NodeStore with
         {
@@ -66,7 +66,7 @@ public sealed class ReleasedDataTests : IDisposable
     public void Dispose() => _work.Dispose();
 
     [Theory, MemberData(nameof(Versions))]
-    public async Task Node_serves_a_released_data_directory(string version)
+    public async Task Node_serves_a_data_directory_written_by_a_released_version(string version)
     {
         Load(version);
         await using var node = await SampleData.StartAsync(_work.Path);
@@ -75,7 +75,7 @@ public sealed class ReleasedDataTests : IDisposable
     }
 
     [Theory, MemberData(nameof(Versions))]
-    public async Task Node_restores_a_released_backup_but_refuses_a_newer_format(string version)
+    public async Task Node_restores_a_backup_from_a_released_version_but_refuses_a_newer_format(string version)
     {
         Load(version);
         await using var node = await SampleData.StartAsync();
@@ -94,7 +94,7 @@ public sealed class ReleasedDataTests : IDisposable
     }
 
     [Theory, MemberData(nameof(Versions))]
-    public async Task Node_imports_a_released_export(string version)
+    public async Task Node_imports_an_export_from_a_released_version(string version)
     {
         Load(version);
         await using var node = await SampleData.StartAsync();
@@ -104,7 +104,7 @@ public sealed class ReleasedDataTests : IDisposable
     }
 
     [Theory, MemberData(nameof(Versions))]
-    public void Store_reads_the_released_state_of_a_member(string version)
+    public void Store_reads_member_state_written_by_a_released_version(string version)
     {
         Load(version);
         using var store = new RocksRecordStore(SpareStore);
@@ -119,7 +119,7 @@ public sealed class ReleasedDataTests : IDisposable
 
     // Members of different versions compare these hashes, which depend on the shard, the leaf and the digest of each record.
     [Theory, MemberData(nameof(Versions))]
-    public void Merkle_trees_of_released_records_are_unchanged(string version)
+    public void Merkle_tree_hashes_match_those_of_released_versions(string version)
     {
         Load(version);
         using var store = new RocksRecordStore(NodeStore);
@@ -201,7 +201,7 @@ public sealed class ReleasedDataTests : IDisposable
 
     private static IEnumerable<string> GetVersions() => new DirectoryInfo(Fixtures).GetDirectories().Select(d => d.Name);
 
-    // Omits the files that hold no data. The diagnostic log also contains paths.
+    // Copies a directory without the files that hold no data, such as RocksDB's diagnostic log, which contains local paths.
     private static void Copy(string from, string to)
     {
         foreach (var file in Directory.GetFiles(from, "*", SearchOption.AllDirectories))
@@ -219,7 +219,7 @@ public sealed class ReleasedDataTests : IDisposable
     private static void Write(RocksRecordStore store, Key key, Record record, bool isUnaccepted = false) =>
         store.StoreRecord(key.Shard(Shards), key, new StoredRecord(record, isUnaccepted));
 
-    // A running node has these records only briefly. They do not change the results of reads.
+    // Adds the kinds of records that exist only briefly on a running node. They do not change the results of reads.
     private static void AddTransientRecords(RocksRecordStore store)
     {
         Write(store, new Key("copied"), Read(store, "copied"), isUnaccepted: true);

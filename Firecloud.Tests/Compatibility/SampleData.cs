@@ -32,7 +32,7 @@ internal sealed class SampleData(InProcessCluster cluster, FirecloudClient clien
     private static readonly string[] Elements = [.. Enumerable.Range(100, 70).Select(i => $"{i}".PadRight(250, '.'))];
     private static readonly Registration Registration = new("akka.tcp://shop@a:1#2", "a", 3, TimeSpan.FromSeconds(4), true);
 
-    // Each entry has a write, a read, and the texts in the response to that read.
+    // Each entry has a Redis write command, a read command, and the strings expected in the read's response.
     private static readonly (string Write, string Read, string Response)[] Commands =
     [
         ("SET string café", "GET string", "café"),

@@ -8,11 +8,14 @@ namespace Firecloud.Tests.Compatibility;
 /// <summary>Verifies the version number and the names that docs/reference/compatibility.md declares stable.</summary>
 public sealed class StableSurfaceTests
 {
-    /// <summary>Gets a value indicating whether the tests record the names and the data of the current version.</summary>
+    /// <summary>
+    /// Gets a value indicating whether this is a release run, in which the tests save the current version's stable names and data
+    /// files as compatibility baselines.
+    /// </summary>
     internal static bool IsRelease => Environment.GetEnvironmentVariable("FIRECLOUD_RELEASE") == "1";
 
     [Fact]
-    public void Released_names_still_exist()
+    public void Stable_names_from_released_versions_still_exist()
     {
         var path = Path.Combine(Command.Root, "Firecloud.Tests/Compatibility/stable-names.txt");
         if (IsRelease)

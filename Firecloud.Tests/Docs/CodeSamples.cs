@@ -7,7 +7,9 @@ internal static class CodeSamples
 {
     private const int MethodBodyIndent = 8;
 
-    /// <summary>Returns the code between each pair of marker comments for a page in a test project's Docs folder.</summary>
+    /// <summary>
+    /// Returns a documentation page's code samples, which lie between marker comments in a test project's Docs directory.
+    /// </summary>
     public static List<string> ReadMarked(string project, string page)
     {
         var files = Directory.GetFiles(Path.Combine(Command.Root, project, "Docs"), "*.cs").Order(StringComparer.Ordinal);

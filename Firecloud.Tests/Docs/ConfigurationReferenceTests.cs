@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Docs;
 public sealed partial class ConfigurationReferenceTests
 {
     [Fact]
-    public void Configuration_page_is_current() =>
+    public void Configuration_reference_page_is_up_to_date() =>
         GeneratedPage.AssertCurrent("docs/reference/configuration.md", ConfigurationPage.Generate());
 
     [Fact]

@@ -34,7 +34,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
                 Assert.All(CodeSamples.ReadMarkdown(path), block => Assert.Contains(block, source, StringComparison.Ordinal));
                 continue;
             }
-            // A guide that has the name of a sample shows that sample's program.
+            // A guide that is named after a sample project must show that project's program.
             var program = Path.Combine(Command.Root, "samples", Path.GetFileNameWithoutExtension(path), "Program.cs");
             var blocks = File.Exists(program)
                 ? [File.ReadAllText(program)]

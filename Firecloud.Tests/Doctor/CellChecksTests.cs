@@ -7,7 +7,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Doctor;
 
-/// <summary>Tests the diagnoses and the progress reports with fabricated statuses of a cluster of two cells.</summary>
+/// <summary>
+/// Tests the doctor command's diagnoses and the progress reports, using fake node statuses for a two-cell cluster.
+/// </summary>
 public sealed class CellChecksTests
 {
     private static readonly CellStatus Zero = CreateCell(0, "a:1", "b:1", "c:1");
@@ -86,7 +88,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Addition_completes_only_when_the_new_cell_has_its_share()
+    public void Adding_a_cell_completes_only_when_it_has_its_share_of_the_shards()
     {
         var progress = CreateProgress(isRemoval: false);
 
@@ -106,7 +108,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Removal_completes_only_when_cell_0_no_longer_lists_the_cell()
+    public void Cell_removal_completes_only_when_cell_0_no_longer_lists_the_cell()
     {
         var removed = Healthy with { Cells = [Zero with { Shards = 4 }] };
 
@@ -116,7 +118,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Removal_is_refused_when_a_cell_with_shards_is_not_serving()
+    public void Cell_removal_is_refused_when_a_cell_with_shards_is_not_serving()
     {
         Assert.StartsWith(
             "No member of cell 1 is serving",
@@ -128,7 +130,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Progress_names_every_reason_for_a_delay()
+    public void Progress_report_lists_every_reason_for_a_delay()
     {
         var stuck = Empty with { Balancer = "paused", ControlPlane = Control with { Decision = "It waits." } };
 

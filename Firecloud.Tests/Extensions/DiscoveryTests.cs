@@ -51,7 +51,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Bootstrap_forms_one_cluster_that_a_lower_address_joins_after_an_outage_and_after_a_restart()
+    public async Task Node_with_the_lowest_address_joins_the_existing_cluster_after_an_outage_and_after_a_restart()
     {
         var nodes = await Task.WhenAll(_ports[1..].Select(port => StartAsync(port)));
         await UntilAsync(() => nodes.All(node => CountUp(node) == 3));
@@ -130,7 +130,7 @@ public sealed class DiscoveryTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Bootstrap_forms_a_cluster_when_a_setup_names_the_service()
+    public async Task Bootstrap_forms_a_cluster_when_the_service_name_comes_from_ClusterBootstrapSetup()
     {
         var setup = new ClusterBootstrapSetup
         {

@@ -1,4 +1,4 @@
-// Tests how a node that WithFirecloudNode adds shares a process with the application's actor system.
+// Tests how an embedded node, added by WithFirecloudNode, shares a process with the application's actor system.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Actor.Dsl;
@@ -39,7 +39,7 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Application_keeps_its_settings_and_its_sharding_works_in_either_call_order()
+    public async Task Application_keeps_its_settings_and_sharding_whether_WithFirecloudNode_is_called_first_or_last()
     {
         ActorSystem[] systems =
         [
@@ -121,7 +121,7 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
     }
 
     [Theory, InlineData(true), InlineData(false)]
-    public async Task Node_that_the_quorum_needs_stops_with_the_host_or_after_the_maximum_delay(bool stopsHost)
+    public async Task Node_needed_for_the_quorum_runs_until_the_host_stops_or_the_maximum_delay_elapses(bool stopsHost)
     {
         var systems = await StartThreeNodesAsync(maxDelay: stopsHost ? "1 h" : "100 ms");
         await _hosts[systems[0]].StopAsync();
@@ -133,12 +133,12 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
             await _hosts[systems[1]].StopAsync().WaitAsync(Limit);
         }
         await downed.WaitAsync(Limit);
-        // The last node has no quorum to preserve.
+        // The quorum is already lost, so the last node stops without a delay.
         await DownAsync(systems[2]).WaitAsync(Limit);
     }
 
     [Fact]
-    public async Task Downed_application_does_not_delay_a_node_that_is_in_every_quorum() =>
+    public async Task Downed_application_stops_its_node_without_delay_if_no_quorum_can_exist_without_that_node() =>
         await DownAsync(await StartNodeAsync(0, 1)).WaitAsync(Limit);
 
     private static void Write(FirecloudClient client) => client.PutAsync("k", "v").Wait();

@@ -85,7 +85,7 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
     [InlineData(HybridCacheEntryFlags.DisableDistributedCacheRead)]
     public async Task Factory_in_flight_does_not_store_its_value_after_the_absent_entry_was_removed(HybridCacheEntryFlags flags)
     {
-        // The notification arrives only after the write, so the removal marker alone must reject the write.
+        // The watch event arrives only after the factory's write, so the marker that RemoveAsync stored must make the write fail.
         await _second.RunFactoryAsync(() => _first.Cache.RemoveAsync("k").AsTask(), flags);
         Assert.False((await await _second.ConditionalWrite.Task.WaitAsync(Timeout)).Swapped);
         await _second.DeliverAsync("k");
@@ -177,12 +177,12 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
     [Theory]
     [InlineData("tag")]
     [InlineData("*")]
-    public async Task Gap_discards_local_copies_and_tags_but_keeps_the_entries_of_the_application(string tag)
+    public async Task Watch_gap_discards_local_copies_and_tags_but_keeps_unrelated_memory_cache_entries(string tag)
     {
         await ShareOldValueAsync(_second);
         _second.Memory.Set("k", "own");
         await _first.Cache.RemoveByTagAsync(tag);
-        // Delay the response for the tag, so that the entry arrives before its removal time is known.
+        // Delay the read of the tag's removal time, so that the cache entry arrives first.
         var hold = _second.HoldRead(TagKey + tag);
         await _second.DeliverAsync(new WatchEvent(WatchEventKind.Gap, default, null));
         await _second.DeliverAsync(new WatchEvent(WatchEventKind.CaughtUp, default, null));

@@ -47,7 +47,7 @@ public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetim
             .ToList();
         Assert.All(await Task.WhenAll(leases.Select(lease => lease.Acquire())), Assert.True);
         await store.CrashAsync(0);
-        // A lease that is held after this time was renewed without the master.
+        // Wait for a full lease timeout, so that a lease that is still held must have been renewed without the master.
         await Task.Delay(new FirecloudLeaseOption().HeartbeatTimeout);
         Assert.All(leases, lease => Assert.True(lease.CheckLease()));
     }

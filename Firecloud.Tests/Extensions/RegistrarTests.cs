@@ -7,7 +7,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Extensions;
 
-/// <summary>Runs the discovery protocol step by step. The protocol counts renewals, so no test waits for a lease.</summary>
+/// <summary>
+/// Runs the discovery protocol step by step. The protocol measures time by counting renewals, so no test has to wait for a lease
+/// to expire.
+/// </summary>
 public sealed class RegistrarTests : IAsyncLifetime
 {
     private const int Lease = Registrar.RenewalsPerLease;
@@ -21,7 +24,7 @@ public sealed class RegistrarTests : IAsyncLifetime
     public async Task DisposeAsync() => await _store.DisposeAsync();
 
     [Fact]
-    public async Task Claim_fails_if_another_claim_succeeds_before_its_write()
+    public async Task Claim_to_form_the_cluster_fails_if_a_concurrent_claim_is_written_first()
     {
         var (a, b) = (Create("a"), Create("b", client: BeforeWrite(async _ => Assert.True(await Create("a").TryClaimAsync()))));
         Assert.False(await b.TryClaimAsync());
@@ -31,7 +34,7 @@ public sealed class RegistrarTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Claim_survives_a_delayed_renewal_and_a_renewal_before_the_node_has_joined()
+    public async Task Claim_to_form_the_cluster_survives_a_delayed_renewal_and_a_renewal_before_the_node_has_joined()
     {
         Func<Task> delayed = null!;
         var a = Create(

@@ -26,7 +26,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
     private readonly HostApplicationBuilder _builder = new(new HostApplicationBuilderSettings { DisableDefaults = true });
 
     [Fact]
-    public void AddFirecloud_applies_the_section_then_the_connection_string_then_the_arguments()
+    public void AddFirecloud_applies_the_configuration_section_then_the_connection_string_then_the_arguments()
     {
         _builder.Configuration.AddInMemoryCollection([
             new("Firecloud:Nodes:0", "section:1"),
@@ -76,7 +76,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Services_use_the_client_of_the_application_and_need_no_options(bool isRegisteredFirst)
+    public async Task Services_use_an_application_registered_client_and_need_no_options(bool isRegisteredFirst)
     {
         var calls = new ConcurrentQueue<string>();
         var own = InterceptedClient.Wrap(fixture.Remote, (method, _, result) =>

@@ -500,7 +500,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             new Patch("[|FindCommit(holder)?.Leader?.Id ?? holder|]", "holder")
         ) with
         {
-            UnitTest = "Snapshot_has_a_prepared_write_if_its_leader_has_committed",
+            UnitTest = "Snapshot_includes_a_prepared_write_if_its_transaction_has_committed",
         },
         Create(
             "SnapshotOutlivesPause",
