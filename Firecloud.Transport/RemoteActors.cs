@@ -4,7 +4,9 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Transport;
 
-/// <summary>Resolves the actor at one path on any node. This type is not thread-safe.</summary>
+/// <summary>
+/// Resolves and caches references to an actor that has the same path on every node. This type is not thread-safe.
+/// </summary>
 /// <param name="system">The local actor system.</param>
 /// <param name="remoteSystemName">The name of the nodes' actor systems.</param>
 /// <param name="path">The path of the actor, without a leading slash.</param>
@@ -36,7 +38,7 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
         }
     }
 
-    /// <summary>Returns a reference that sends frames through the <see cref="FrameFastPath"/>.</summary>
+    /// <summary>Returns a reference to the actor on the given node. The reference uses the <see cref="FrameFastPath"/>.</summary>
     public IActorRef Get(string host, int port)
     {
         if (_actors.TryGetValue((host, port), out var actor))
@@ -49,7 +51,9 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
     /// <summary>Returns true if the transport has a session with a node.</summary>
     public bool IsLinkUp(string host, int port) => PeerDirectory.For(system).IsReachable(Get(host, port).Path.Address);
 
-    /// <summary>Replaces the session with a node whose datagrams arrive although its actors do not respond.</summary>
+    /// <summary>
+    /// Closes and re-establishes the session with a node. Use this method if the node is reachable but its actors do not respond.
+    /// </summary>
     public void RenewSession(string host, int port) =>
         _ = UdpTransport.Manage(system, new RenewSession(Get(host, port).Path.Address));
 }

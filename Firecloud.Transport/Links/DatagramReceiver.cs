@@ -36,8 +36,8 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     public bool HasPending => _isProcessing || socket.HasPending;
 
     /// <summary>
-    /// Returns true if datagrams were waiting at the previous call and the receive thread has not started on any since. Only the
-    /// timer thread calls this method.
+    /// Returns true if the receive thread is stalled: datagrams were already waiting at the previous call, and the thread has
+    /// made no progress since. Only the timer thread calls this method.
     /// </summary>
     public bool CheckStalled()
     {

@@ -20,7 +20,7 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
     private volatile SecretKey? _agreedSecret;
-    private string? _claimedAddress; // The Akka address that this node claims towards the peer, or null for its own address.
+    private string? _claimedAddress; // The Akka address to advertise to the peer, or null to use the configured one.
 
     public PeerKey Key => key;
 
@@ -63,7 +63,7 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// <summary>Gets whether this node always keeps a session open to the peer, which is the case for cluster members.</summary>
     public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
-    /// <summary>Gets whether only a peer with the members' secret may use this peer's address.</summary>
+    /// <summary>Gets whether this peer's address is reserved for nodes that authenticate with a cluster member secret.</summary>
     public bool IsReserved => node.Settings.IsReserved(Address, remote);
 
     /// <summary>Gets a human-readable description of the peer for log messages.</summary>
@@ -92,8 +92,8 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
         peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
 
     /// <summary>
-    /// Records the source address at which the peer sees this node's datagrams. A client behind a NAT claims that address in its
-    /// handshakes, because the peer accepts no other. A member always claims its configured address.
+    /// Records this node's source address as observed by the peer. A client behind a NAT must advertise that address in its
+    /// handshakes, because the peer rejects any other. A cluster member always advertises its configured address.
     /// </summary>
     public void OnSourceObserved(PeerKey source) =>
         _claimedAddress =
@@ -101,14 +101,17 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
                 ? null
                 : $"{node.AkkaAddress.Protocol}://{node.AkkaAddress.System}@{source}";
 
-    /// <summary>Returns a local Hello with the address that this node claims towards the peer.</summary>
+    /// <summary>Returns the given Hello message with its address set to the one that this node advertises to the peer.</summary>
     public Hello WithClaimedAddress(in Hello hello)
     {
         var address = _claimedAddress ?? node.AkkaAddress.ToString();
         return address == hello.Address ? hello : (hello with { Address = address }).WithDigest();
     }
 
-    /// <summary>Returns the address translation of the current session, or null if this node claimed its own address.</summary>
+    /// <summary>
+    /// Creates the mapping between this node's configured address and the NAT address that it advertised for the current session.
+    /// Returns null if the two are the same.
+    /// </summary>
     public AddressTranslation? CreateTranslation() =>
         LocalHello.Address == node.AkkaAddress.ToString()
             ? null

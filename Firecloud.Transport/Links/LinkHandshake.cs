@@ -109,7 +109,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         return true;
     }
 
-    /// <summary>Processes a Retry by resending the Hello with the peer's cookie.</summary>
+    /// <summary>
+    /// Processes a Retry (the peer's address validation challenge) by resending the Hello with the peer's cookie.
+    /// </summary>
     public void OnRetry(in Hello hello, SecretKey? secret)
     {
         if (_attempt is not { } attempt || hello.Echo != attempt.LocalHello.Nonce)
@@ -309,8 +311,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
                 $"the peer advertises the address {address?.ToString() ?? "(invalid)"}, which differs from the requested address. "
                     + "Connect to the advertised address instead."
             );
-            // End the handshake now, because a later response could not be validated. The expected peer address was stored only
-            // in the pending association requests, which have just been failed.
+            // The association requests that were just failed held the only record of the expected peer address. A later response
+            // could not be validated without that address, so end the handshake now.
             if (!peer.IsPersistent)
                 EndAttempt(nowUs);
             return false;

@@ -13,10 +13,10 @@ internal sealed class LinkHistory
 
     public void OnSessionEnded(Session session) => _endedSessionTotals.Add(session.Counters);
 
-    /// <summary>Returns the statistics of a peer, excluding its route.</summary>
+    /// <summary>Returns the statistics of a peer, without the routing information.</summary>
     /// <param name="peer">The peer to report on.</param>
     /// <param name="session">The current session, or null if there is none.</param>
-    /// <param name="reservedBytes">The number of bytes that the peer has reserved from the client budget.</param>
+    /// <param name="reservedBytes">The number of bytes that the peer has reserved from the memory budget for clients.</param>
     /// <param name="droppedWrites">The number of messages that were dropped before they reached a session.</param>
     public PeerStatistics Snapshot(KnownPeer peer, Session? session, long reservedBytes, long droppedWrites)
     {

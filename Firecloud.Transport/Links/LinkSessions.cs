@@ -116,8 +116,8 @@ internal sealed class LinkSessions : ISessionOwner
     }
 
     /// <summary>
-    /// Authenticates and decrypts a datagram. If the datagram belongs to a candidate session, that candidate replaces the current
-    /// session.
+    /// Authenticates and decrypts a datagram. If the datagram belongs to a candidate session (one that the peer has requested but
+    /// not yet confirmed), that session replaces the current one.
     /// </summary>
     /// <param name="token">The session token from the datagram header.</param>
     /// <param name="datagram">The datagram, which is decrypted in place.</param>
@@ -151,7 +151,7 @@ internal sealed class LinkSessions : ISessionOwner
         return DatagramError.None;
     }
 
-    /// <summary>Returns the statistics of the peer, excluding its route.</summary>
+    /// <summary>Returns the statistics of the peer, without the routing information.</summary>
     public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.ReservedBytes, _handles.Channel.Dropped);
 
     /// <inheritdoc/>
@@ -185,8 +185,8 @@ internal sealed class LinkSessions : ISessionOwner
     /// <inheritdoc/>
     public void OnProbeTimeout()
     {
-        // A port-unreachable error indicates a terminated peer only if the direct link works. Skip the port check if routing
-        // reports that link as down.
+        // Check whether the peer's UDP port is closed, which indicates that its process has terminated. The result is only
+        // meaningful over a working direct link, so skip the check if that link is known to be down.
         if (_node.Routes is null || _node.Network.IsDirectLinkUp(_peer.Member))
             _portCheck.Start(_peer.Target);
     }

@@ -24,8 +24,8 @@ internal sealed class LinkTable(UdpNode node)
     public PeerLink? FindByKey(PeerKey key) => _byKey.TryGetValue(key, out var link) ? link : null;
 
     /// <summary>
-    /// Returns the link to a peer, and creates the link if necessary. At the max-peers limit, the client with the most links
-    /// loses one of them to make room.
+    /// Returns the link to a peer, creating it if necessary. If the max-peers limit is reached, first evicts a link of the client
+    /// that has the most links.
     /// </summary>
     /// <param name="remote">The peer's IP endpoint.</param>
     /// <param name="group">The client group to charge for the link, or null if the peer is not a client.</param>

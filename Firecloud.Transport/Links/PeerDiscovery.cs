@@ -2,7 +2,7 @@
 // port. Discovery sends an initial Hello to that address. The Retry in response is authenticated, echoes the Hello's nonce and
 // contains the peer's own address. Associations with that address are then opened through the endpoint that responded.
 //
-// Members never do this, so they accept each other only at their configured addresses. This class is thread-safe.
+// Members never use discovery, so they accept each other only at their configured addresses. This class is thread-safe.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -23,16 +23,19 @@ namespace Firecloud.Transport.Links;
 internal sealed class PeerDiscovery(UdpNode node)
 {
     private readonly ConcurrentDictionary<ulong, Query> _queries = new(); // The key is the nonce of the Hello.
-    private readonly ConcurrentDictionary<string, Discovered> _peers = new(); // The key is the peer's own host:port name.
+    private readonly ConcurrentDictionary<string, Discovered> _peers = new(); // Keyed by the peer's advertised host:port.
     private readonly Lock _gate = new();
 
-    /// <summary>Returns the endpoint at which a peer was discovered, or null if the peer's own address must be used.</summary>
-    /// <param name="name">The peer's own host:port name.</param>
+    /// <summary>Returns the endpoint at which a peer was discovered, or null if its advertised address must be used.</summary>
+    /// <param name="name">The host:port name that the peer advertises.</param>
     public IPEndPoint? FindEndPoint(string name) =>
         _peers.TryGetValue(name, out var peer) && peer.Requested != name ? peer.Key.ToEndPoint() : null;
 
-    /// <summary>Finds out which peer responds at an address, and makes that peer reachable under its own address.</summary>
-    /// <returns>The peer's own host:port name, or null if no usable peer responded in time.</returns>
+    /// <summary>
+    /// Finds out which peer responds at a host and port, such as a forwarded port. Later connections to that peer's advertised
+    /// address are sent to the endpoint that responded.
+    /// </summary>
+    /// <returns>The host:port name that the peer advertises, or null if no usable peer responded in time.</returns>
     public async Task<string?> DiscoverAsync(string host, int port)
     {
         var (requested, members) = ($"{host}:{port}", node.Settings.Members);
@@ -54,8 +57,11 @@ internal sealed class PeerDiscovery(UdpNode node)
         return peer is not null && TryAdd(peer) ? peer.Name : null;
     }
 
-    /// <summary>Forgets the endpoint at which a peer was discovered, so that the peer's own address is used again.</summary>
-    /// <param name="name">The peer's own host:port name.</param>
+    /// <summary>
+    /// Forgets a peer's discovered endpoint after a failed connection attempt, so that the next attempt uses the peer's
+    /// advertised address.
+    /// </summary>
+    /// <param name="name">The host:port name that the peer advertises.</param>
     /// <param name="endpoint">The endpoint through which an association has failed.</param>
     public void OnAssociationFailed(string name, IPEndPoint endpoint)
     {
@@ -66,8 +72,8 @@ internal sealed class PeerDiscovery(UdpNode node)
         }
     }
 
-    /// <summary>Processes an authenticated Retry.</summary>
-    /// <returns>True if the Retry is the response to a discovery.</returns>
+    /// <summary>Completes the pending discovery query, if any, to which an authenticated Retry datagram responds.</summary>
+    /// <returns>True if the datagram belongs to a discovery query rather than to a regular handshake.</returns>
     public bool OnRetry(in Hello retry, SecretKey? secret, PeerKey from)
     {
         if (!_queries.TryGetValue(retry.Echo, out var query))
@@ -100,9 +106,10 @@ internal sealed class PeerDiscovery(UdpNode node)
         return response.IsCompleted ? await response.ConfigureAwait(false) : null;
     }
 
-    // Records the endpoint of a peer, unless another process was discovered under the peer's name. Two clusters in separate
-    // container networks can use the same names, and Akka would then send the requests for one cluster to the other. A session
-    // that was opened without a discovery is replaced, because the application did not specify its address.
+    // Records the endpoint of a discovered peer, unless a different node was already discovered under the same name. This can
+    // happen with two clusters in separate container networks, and Akka would then send one cluster's requests to the other. If
+    // the name is only used by a session opened without discovery, that session is closed, because the address that the
+    // application specified takes precedence.
     private bool TryAdd(Discovered peer)
     {
         lock (_gate)
@@ -122,7 +129,8 @@ internal sealed class PeerDiscovery(UdpNode node)
             if (peer.Name != peer.Requested && peer.Name != peer.Key.ToString())
                 node.Peers.HasForwardedPeers = true;
             _peers[peer.Name] = peer;
-            // Close the sessions that no longer apply, because Akka would keep using their associations.
+            // Close any session that has this peer's name at another endpoint, or another name at this endpoint. Otherwise, Akka
+            // would keep sending over the outdated session.
             elsewhere.ForEach(link => link.Evict(MonotonicClock.NowUs));
             if (node.Links.FindByKey(peer.Key) is { SessionPeer.Name: { } previous } replaced && previous != peer.Name)
                 replaced.Evict(MonotonicClock.NowUs);
@@ -130,7 +138,8 @@ internal sealed class PeerDiscovery(UdpNode node)
         }
     }
 
-    // Also closes a dead session at the endpoint, because Akka would keep its association instead of resolving the name again.
+    // Removes a discovered endpoint, and closes the session at that endpoint if the peer is unreachable. Otherwise, Akka would
+    // keep using the dead association instead of resolving the peer's name again.
     private void Forget(Discovered peer)
     {
         _peers.TryRemove(peer.Name, out _);
@@ -152,10 +161,10 @@ internal sealed class PeerDiscovery(UdpNode node)
         public TaskCompletionSource<Discovered> Response { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
     }
 
-    /// <param name="Name">The peer's own host:port name.</param>
+    /// <param name="Name">The host:port name that the peer advertises.</param>
     /// <param name="Requested">The host:port name that the caller specified.</param>
     /// <param name="Key">The endpoint that responded.</param>
-    /// <param name="BootId">The boot ID of the peer's process.</param>
+    /// <param name="BootId">The random ID of the peer's process, which changes with each restart.</param>
     private sealed record Discovered(string Name, string Requested, PeerKey Key, ulong BootId)
     {
         public bool MayBeSameNode(Discovered other) => Requested == other.Requested || Key == other.Key || BootId == other.BootId;

@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Links;
 /// <param name="settings">The transport settings, which list the cluster members.</param>
 internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
-    /// <summary>The timeout multiplier at which the process is reported as starved.</summary>
+    /// <summary>The failure detection timeout multiplier at which a CPU starvation warning is logged.</summary>
     private const int StarvedMultiplier = 8;
 
     private bool _isStarvationLogged;
@@ -74,7 +74,9 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         system.EventStream.Publish(change);
     }
 
-    /// <summary>Logs once per period of starvation. Only the timer thread calls this method.</summary>
+    /// <summary>
+    /// Logs a warning if this process is starved of CPU time, once per episode. Only the timer thread calls this method.
+    /// </summary>
     /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.PauseMultiplier"/>.</param>
     public void OnLocalHealth(int multiplier)
     {

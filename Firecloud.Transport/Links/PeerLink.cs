@@ -210,7 +210,9 @@ internal sealed class PeerLink
         _pump.Request(inline: true);
     }
 
-    /// <summary>Processes a Retry by resending the Hello with the peer's cookie.</summary>
+    /// <summary>
+    /// Processes a Retry (the peer's address validation challenge) by resending the Hello with the peer's cookie.
+    /// </summary>
     public void OnRetry(in Hello hello, SecretKey? secret)
     {
         lock (_gate)
@@ -365,7 +367,8 @@ internal sealed class PeerLink
     }
 
     /// <summary>
-    /// Reports a member as reachable again if the end of another session with the same address has marked it as unreachable.
+    /// Reports a connected member as reachable again. Reachability is tracked per address, so evicting a client that used the
+    /// member's address also marks the member as unreachable.
     /// </summary>
     public void RestoreMemberReachability()
     {
@@ -391,7 +394,8 @@ internal sealed class PeerLink
             return _sessions.Snapshot();
     }
 
-    // A removed link must not start new work, because its timers no longer run and it is not charged to any budget or peer limit.
+    // Removes this link from the node. The link must not start new work afterwards, because its timers no longer run and it no
+    // longer counts against any memory budget or peer limit.
     private void Remove(long nowUs)
     {
         _isRemoved = true;
@@ -467,13 +471,14 @@ internal sealed class PeerLink
 
     private void RunHousekeeping(long nowUs)
     {
-        // All links use the same times, so that they share one wake-up of the timer thread.
+        // Align the deadline to a multiple of the interval, so that one wake-up of the timer thread serves all links.
         _housekeepingAtUs = (nowUs / HousekeepingIntervalUs + 1) * HousekeepingIntervalUs;
         _sessions.Handshake.Candidates.DiscardExpired(nowUs);
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
-        // A member sends fewer keep-alives to clients and to nodes of other cells, because these many sessions are mostly idle.
+        // A member sends fewer keep-alives to peers outside its cell (replica group), including clients, because those sessions
+        // are numerous and mostly idle.
         _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _node.Routes is not null, nowUs);
         if (_peer.IsPersistent)
             return;

@@ -21,8 +21,8 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
     private const long ResolveIntervalUs = 5_000_000;
 
     /// <summary>
-    /// The send rate, in datagrams per second, above which the node is considered busy. Idle members send about 50 datagrams per
-    /// second.
+    /// The send rate, in datagrams per second, above which the node is considered busy. For comparison, an idle member sends
+    /// about 50 datagrams per second.
     /// </summary>
     private const long BusyDatagramsPerSecond = 200;
 

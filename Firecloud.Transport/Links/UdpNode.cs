@@ -149,7 +149,10 @@ internal sealed class UdpNode
 
     public bool IsStopped => _isClosing || Alarm.IsOff;
 
-    /// <summary>Returns the factor for the timeouts that detect the failure of a peer. This method is thread-safe.</summary>
+    /// <summary>
+    /// Returns the multiplier for a peer's failure detection timeouts: the larger of the local multiplier and the one that the
+    /// peer reports. This method is thread-safe.
+    /// </summary>
     /// <param name="member">The peer's member ID, or -1 if the peer is not a member and therefore reports no multiplier.</param>
     public int GetTimeoutMultiplier(int member) => Math.Max(Health.Multiplier, Routes?.GetReportedMultiplier(member) ?? 1);
 

@@ -1,21 +1,24 @@
 namespace Firecloud.Transport.Logs;
 
 /// <summary>Limits how often each kind of message is logged, and counts the messages. This class is thread-safe.</summary>
-/// <typeparam name="TKind">The type that identifies the messages that share a limit.</typeparam>
-/// <param name="intervalMs">The length of an interval in milliseconds. It starts with the first message of its kind.</param>
-/// <param name="maxKinds">The number of kinds at which all counts are discarded, which bounds the memory.</param>
+/// <typeparam name="TKind">The key by which messages are grouped. Each kind has its own rate limit.</typeparam>
+/// <param name="intervalMs">The rate limit interval in milliseconds, measured from the first message of a kind.</param>
+/// <param name="maxKinds">The maximum number of message kinds to track. Exceeding it resets all counts.</param>
 internal sealed class LogLimiter<TKind>(long intervalMs, int maxKinds = int.MaxValue)
     where TKind : notnull
 {
-    // Excess is the number of suppressed messages in the interval. It is negative while further messages may be logged.
+    // Excess is the message count of the current interval minus the limit. If positive, it is the number of suppressed messages.
     private readonly Dictionary<TKind, (long EndMs, long Excess, long Total, object? Sender)> _kinds = [];
 
     /// <summary>Counts a message, and decides whether it is logged.</summary>
     /// <param name="kind">The kind of the message.</param>
     /// <param name="nowMs">The monotonic time, in milliseconds.</param>
-    /// <param name="limit">The number of messages of this kind that are logged in an interval.</param>
-    /// <param name="sender">The origin of the message, for <see cref="Reset"/>.</param>
-    /// <returns>Null to suppress the message, or the number of all messages and of those suppressed just before it.</returns>
+    /// <param name="limit">The maximum number of messages of this kind to log per interval.</param>
+    /// <param name="sender">The origin of the message, which <see cref="Reset"/> passes to its callback.</param>
+    /// <returns>
+    /// Null if the message must be suppressed. Otherwise, the total number of messages of this kind, and the number suppressed
+    /// since the last one was logged.
+    /// </returns>
     public (long Total, long Suppressed)? Admit(TKind kind, long nowMs, int limit = 1, object? sender = null)
     {
         lock (_kinds)
@@ -30,7 +33,10 @@ internal sealed class LogLimiter<TKind>(long intervalMs, int maxKinds = int.MaxV
         }
     }
 
-    /// <summary>Discards all counts, and reports each kind with suppressed messages, their number and the last sender.</summary>
+    /// <summary>
+    /// Invokes the callback for each kind that has suppressed messages, passing the suppressed count and the last sender. Then
+    /// clears all counts.
+    /// </summary>
     public void Reset(Action<TKind, long, object?> report)
     {
         lock (_kinds)

@@ -4,8 +4,8 @@
 // Memory is bounded by MaxBufferedChars and MaxAuditChars, plus the batch being written. Lines that cannot be written are dropped
 // and counted. When the stream recovers, a warning reports how many lines were dropped.
 //
-// Audit entries have their own, larger limit. Listeners hold back audited requests long before it is reached (HasAuditBacklog),
-// so a slow stream slows these requests down instead of losing their entries.
+// Audit entries have their own, larger limit. Long before it is reached, the server delays requests that must be audited (see
+// HasAuditBacklog). A slow stream therefore throttles those requests instead of losing their audit entries.
 using System.Text;
 using Firecloud.Transport.Timing;
 
@@ -15,13 +15,18 @@ namespace Firecloud.Transport.Logs;
 /// <param name="open">The function that opens the stream when the first line is written.</param>
 internal sealed class LogWriter(Func<Stream> open)
 {
-    /// <summary>The maximum number of buffered characters of ordinary lines. Further lines are dropped.</summary>
+    /// <summary>The buffer limit for non-audit log lines, in characters. Lines beyond the limit are dropped.</summary>
     public const int MaxBufferedChars = 1 << 19;
 
-    /// <summary>The number of buffered characters of audit entries above which audited requests must wait.</summary>
+    /// <summary>
+    /// The size of the audit log backlog, in characters, above which requests that must be audited are delayed.
+    /// </summary>
     public const int AuditBacklogChars = 1 << 19;
 
-    /// <summary>The maximum number of buffered characters of audit entries, which leaves room for requests in flight.</summary>
+    /// <summary>
+    /// The buffer limit for audit entries, in characters. It is far above the threshold at which new requests are delayed, so
+    /// that the entries of requests already in flight still fit.
+    /// </summary>
     public const int MaxAuditChars = 1 << 24;
 
     private static readonly TimeSpan ExitFlushTimeout = TimeSpan.FromMilliseconds(500);
@@ -29,7 +34,7 @@ internal sealed class LogWriter(Func<Stream> open)
     private readonly object _gate = new();
     private readonly StringBuilder _buffer = new();
     private Thread? _thread;
-    private volatile TaskCompletionSource? _auditBacklog; // Completes when the buffer with the backlog is taken.
+    private volatile TaskCompletionSource? _auditBacklog; // Completes when the writer thread drains the buffer.
     private int _auditChars; // The number of characters in the buffer that belong to audit entries.
     private long _bufferedLines; // The number of lines in the buffer.
     private long _droppedAfterBuffer; // The number of lines dropped since the buffer became full.

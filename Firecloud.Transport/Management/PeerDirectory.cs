@@ -21,7 +21,10 @@ public sealed record PeerIdentity(Address Address, int Member, string? Client)
     /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>
     public byte Version { get; init; }
 
-    /// <summary>Gets the IP address of the peer's datagrams. Unlike a host name in the address, it has been verified.</summary>
+    /// <summary>
+    /// Gets the source IP address of the peer's datagrams. The handshake verifies this address, but not the host name in the
+    /// peer's Akka address.
+    /// </summary>
     internal string? SourceAddress { get; init; }
 
     /// <summary>Returns a human-readable description of the peer.</summary>
@@ -35,7 +38,8 @@ internal sealed class PeerDirectory
 {
     private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> Instances = [];
 
-    // How long the claim to a host name outlives its session. The time covers the messages that are still in a mailbox.
+    // How long the identity of a peer with an unverified host name is kept after its session ends. Messages from that peer may
+    // still be in a mailbox, and must not be attributed to another peer that claims the same name.
     private static readonly TimeSpan ClaimRetention = TimeSpan.FromSeconds(30);
 
     // The peers that claim each address, oldest first. Writers hold the lock and replace the array.
@@ -50,8 +54,8 @@ internal sealed class PeerDirectory
     public static PeerDirectory For(ActorSystem system) => Instances.GetValue(system, _ => new PeerDirectory());
 
     /// <summary>
-    /// Gets or sets whether a peer was discovered at an address other than its own. The addresses that such a peer reports may
-    /// belong to another network, and may then lead to unrelated nodes in this network.
+    /// Gets or sets whether any peer was reached at an address other than the one it advertises, for example through port
+    /// forwarding. Node addresses reported by such a peer may be private to its network, and may refer to unrelated nodes here.
     /// </summary>
     public bool HasForwardedPeers { get; set; }
 
@@ -75,13 +79,14 @@ internal sealed class PeerDirectory
     }
 
     /// <summary>
-    /// Returns the identity at an address, or null if there is none or it is ambiguous. The host name of a non-member is not
-    /// verified, so peers with different secrets can claim the same address, and neither may get the rights of the other.
+    /// Returns the identity of the peer at an address, or null if it is unknown or ambiguous. Host names of non-members are not
+    /// verified, so peers with different secrets can claim the same address. Returning null keeps one from gaining the other's
+    /// rights.
     /// </summary>
     /// <param name="address">The address of the peer.</param>
     /// <param name="mayBeClient">
-    /// False if the peer has reached an actor that client secrets cannot reach. A client's claim to the address then does not
-    /// hide a peer that has the members' secret.
+    /// False if the peer cannot be a client, because its message arrived at an actor that clients may not access. An ambiguous
+    /// address then resolves to the peer that authenticated with a member secret.
     /// </param>
     public PeerIdentity? Find(Address address, bool mayBeClient = true)
     {
@@ -112,7 +117,10 @@ internal sealed class PeerDirectory
             _peers[peer.Address] = [.. _peers.GetValueOrDefault(peer.Address, []), peer];
     }
 
-    /// <summary>Removes the identity of a session that has ended. A claim to an unverified host name remains longer.</summary>
+    /// <summary>
+    /// Removes a peer's identity after its session has ended. If the peer used an unverified host name, the removal is delayed,
+    /// so that its queued messages are not attributed to another peer with that name.
+    /// </summary>
     public void Remove(PeerIdentity peer)
     {
         if (peer.Member >= 0 || IPAddress.TryParse(peer.Address.Host, out _))

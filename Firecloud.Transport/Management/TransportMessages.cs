@@ -86,20 +86,23 @@ internal sealed record RenewSession(Address Peer);
 /// <summary>A management command that finds out which peer responds at an address.</summary>
 /// <param name="Host">The host name or IP address to contact.</param>
 /// <param name="Port">The UDP port to contact.</param>
-/// <param name="Callback">The callback that receives the peer's own host:port name, or null if no usable peer responded.</param>
+/// <param name="Callback">Receives the host:port name that the peer advertises, or null if no usable peer responded.</param>
 internal sealed record DiscoverPeer(string Host, int Port, Action<string?> Callback);
 
 /// <summary>A management command that replaces the list of cluster members.</summary>
 /// <param name="Names">The lowercase host:port names, indexed by member ID. An unused ID has an empty name.</param>
 internal sealed record SetMembers(IReadOnlyList<string> Names);
 
-/// <summary>A management command that reserves addresses besides those of the members for the members' secret.</summary>
+/// <summary>
+/// A management command that reserves additional addresses. As with member addresses, a peer may use them only if it
+/// authenticates with a member secret.
+/// </summary>
 /// <param name="Names">The lowercase host:port names, which replace the previously reserved names.</param>
 internal sealed record ReserveAddresses(IReadOnlySet<string> Names);
 
 /// <summary>
-/// A management command that closes all sessions and the socket before the actor system terminates. The peers observe the same
-/// messages as in a shutdown of Akka.Remote. The command does nothing and returns false while Akka.Remote holds unsent frames.
+/// A management command that closes all sessions and the socket before the actor system terminates. To the peers, this looks like
+/// a normal Akka.Remote shutdown. If Akka.Remote still has unsent frames, the command does nothing and returns false.
 /// </summary>
 internal sealed record ShutDownEarly;
 

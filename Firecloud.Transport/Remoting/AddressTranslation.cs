@@ -1,6 +1,6 @@
-// A node knows a client by the source address of the client's datagrams, but Akka gives an actor system one fixed address. Behind
-// a NAT the two differ, and the source address may even differ for each node. The client therefore replaces its own address in
-// the messages of such a session. The node needs no special case, and checks these clients like all others.
+// A node identifies a client by the source address of its datagrams, but Akka gives an actor system one fixed address. Behind a
+// NAT the two differ, and each node may even see a different source address. The client therefore rewrites its own address in the
+// messages that it sends and receives, so that nodes need no special handling for clients behind a NAT.
 //
 // The field numbers are those of AkkaProtocolMessage in Akka's WireFormats.proto. This class is immutable.
 using System.Text;
@@ -29,14 +29,16 @@ internal sealed class AddressTranslation(Address local, Address external)
     /// <summary>Converts a path that the peer uses to the path of the local actor.</summary>
     public byte[] ToLocalPath(ReadOnlySpan<byte> path) => ReplaceRoot(path, _externalRoot, _localRoot);
 
-    /// <summary>Translates the sender of an outgoing message, or the origin of an Akka handshake.</summary>
+    /// <summary>
+    /// Replaces the local address with the external address in an outgoing message's sender path or in an Akka handshake.
+    /// </summary>
     public ReadOnlyMemory<byte> TranslateOutgoing(ReadOnlyMemory<byte> message)
     {
         var translated = Replace(message.Span, SenderPath, ToExternalPath) ?? Replace(message.Span, HandshakeOrigin, ToOrigin);
         return translated is null ? message : translated;
     }
 
-    /// <summary>Translates the recipient of an incoming message.</summary>
+    /// <summary>Replaces the external address with the local address in an incoming message's recipient path.</summary>
     public ReadOnlyMemory<byte> TranslateIncoming(ReadOnlyMemory<byte> message) =>
         Replace(message.Span, RecipientPath, ToLocalPath) is { } translated ? translated : message;
 
@@ -53,8 +55,8 @@ internal sealed class AddressTranslation(Address local, Address external)
         {
             if (reader.Field != fields[0] || !message.Overlaps(reader.Bytes, out var offset))
                 continue;
-            // The tag precedes the length. A continuation bit in that position means that the length is padded, which Akka
-            // never does.
+            // Find the start of the field's length prefix, assuming the shortest varint encoding, which Akka always uses. If the
+            // preceding byte has its continuation bit set, the prefix is longer than assumed, so give up.
             var start = offset - CodedOutputStream.ComputeLengthSize(reader.Bytes.Length);
             if (message[start - 1] >= 0x80 || Replace(reader.Bytes, fields[1..], replace) is not { } value)
                 return null;

@@ -5,7 +5,9 @@ using Akka.Actor;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>The frames that were passed to Akka.Remote and have not reached their association yet. Thread-safe.</summary>
+/// <summary>
+/// Tracks the outgoing frames that Akka.Remote has queued but not yet written to the transport. This class is thread-safe.
+/// </summary>
 internal sealed class AkkaBacklog
 {
     private readonly Lock _gate = new();
@@ -20,8 +22,8 @@ internal sealed class AkkaBacklog
 
     /// <summary>Gets an upper bound on the total size, in bytes, of the queued frames that Akka has not serialized yet.</summary>
     /// <remarks>
-    /// A frame stops counting when it is serialized, not when it is written. Akka never writes an oversized frame, which would be
-    /// counted forever otherwise.
+    /// A frame is subtracted from the total when Akka serializes it, rather than when Akka writes it. Otherwise, an oversized
+    /// frame, which Akka drops after serialization, would be counted forever.
     /// </remarks>
     public long Bytes
     {

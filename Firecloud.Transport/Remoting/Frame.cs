@@ -38,7 +38,9 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
         ArrayPool<byte>.Shared.Return(array);
     }
 
-    /// <summary>Gets or sets whether the frame was received by an actor that client secrets can reach.</summary>
+    /// <summary>
+    /// Gets or sets whether the sender may be a client, because the frame arrived at an actor that clients may access.
+    /// </summary>
     internal bool MayBeFromClient { get; set; }
 
     /// <summary>Gets whether Akka has serialized this frame.</summary>

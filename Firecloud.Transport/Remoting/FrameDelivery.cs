@@ -7,7 +7,7 @@ namespace Firecloud.Transport.Remoting;
 /// Delivers the frames received on one association directly to their actors. The caller must hold the link lock.
 /// </summary>
 /// <param name="fastPath">The fast path of the local actor system.</param>
-/// <param name="translation">The translation of the local address, or null if none is needed.</param>
+/// <param name="translation">The mapping between the local address and its NAT address, or null if none is needed.</param>
 internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? translation)
 {
     private const int CacheSize = 6; // The cache only needs to hold a few actors, such as a node's replica and coordinator.

@@ -26,7 +26,8 @@ internal sealed class FrameFastPath
     public const string InlineDispatcherId = "akka.actor.firecloud-inline-dispatcher";
 
     /// <summary>
-    /// The ID of the dispatcher that runs a chain of actors on one pool thread, but never on the receive thread.
+    /// The ID of the dispatcher that runs an actor, and then the actors that it sends to, on the same thread pool thread. It
+    /// never uses the receive thread.
     /// </summary>
     public const string ChainDispatcherId = "akka.actor.firecloud-chain-dispatcher";
 

@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it. Without an association, use a new
-        // backlog that never drains, which forces the next frame through Akka too.
+        // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it on the fast path. If there is no
+        // association yet, use a placeholder backlog, which forces the next frame through Akka.Remote too.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

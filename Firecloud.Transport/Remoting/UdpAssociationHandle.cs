@@ -60,7 +60,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Gets the frames for this association that are queued inside Akka.Remote.</summary>
     public AkkaBacklog Backlog { get; } = new();
 
-    /// <summary>Gets the translation of the local address, or null if the peer knows this system by its own address.</summary>
+    /// <summary>
+    /// Gets the mapping between the local address and the NAT address that the peer sees, or null if they are the same.
+    /// </summary>
     public AddressTranslation? Translation { get; }
 
     public bool IsClaimed => ReadHandlerSource.Task.IsCompleted;
@@ -75,8 +77,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
         _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false);
-        // If the association is already closed, report Akka's first write (its handshake) as successful. Akka ignores
-        // Disassociated until then, so the peer would otherwise be unreachable until the handshake times out.
+        // Report Akka's first write (its handshake) as successful even if the association is already closed. Akka ignores the
+        // Disassociated event until that write succeeds, and would not reconnect until its handshake timed out.
         if (_isAkkaBackpressured)
             return !_hasWritten && _association.Sender.IsClosed && _owner.CountDropped();
         _hasWritten = true;

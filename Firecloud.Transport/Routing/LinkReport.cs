@@ -17,7 +17,7 @@ namespace Firecloud.Transport.Routing;
 /// <param name="Sequence">The sequence number, which increases with each report of the same process.</param>
 /// <param name="InboundLinks">A bit mask of the members whose datagrams reach the reporting member directly.</param>
 /// <param name="CreatedAtUs">The creation time of the report on the local clock, in microseconds.</param>
-/// <param name="Multiplier">The <see cref="LocalHealth.Multiplier"/> of the reporting member.</param>
+/// <param name="Multiplier">The reporting member's timeout multiplier. See <see cref="LocalHealth.Multiplier"/>.</param>
 internal readonly record struct LinkReport(ulong BootId, long Sequence, uint InboundLinks, long CreatedAtUs, int Multiplier = 1);
 
 /// <summary>Encodes and decodes the payload of link probes.</summary>

@@ -20,7 +20,8 @@ internal sealed record RouteSettings(long IntervalUs, long LinkTimeoutUs, long H
     public long MaxIntervalUs => 4 * IntervalUs;
 
     /// <summary>
-    /// Gets the time within which all members learn of a link failure, including idle ones, whose timeout is four times longer.
+    /// Gets the maximum time for all members to learn of a link failure. It allows for idle members, whose link timeout is four
+    /// times longer.
     /// </summary>
     public long ConvergenceUs => 6 * LinkTimeoutUs;
 
@@ -88,7 +89,9 @@ internal sealed class LinkStates
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
-    /// <summary>Returns true if a link is down between two other members whose link-state reports reach this node.</summary>
+    /// <summary>
+    /// Returns true if a link between two other members is down. Members without a current link-state report are ignored.
+    /// </summary>
     public bool HasFailedLink()
     {
         for (var from = 0; from < Count; from++)
@@ -199,7 +202,8 @@ internal sealed class LinkStates
     {
         for (var member = 0; member < Count; member++)
         {
-            // The multiplier does not apply here, so that an increase cannot revive a link that has already timed out.
+            // Use the link timeout without the overload multiplier. Otherwise, raising the multiplier could mark a link as up
+            // again after it has timed out.
             if (member != _self && GetSilenceUs(member, nowUs) < _linkTimeoutUs[member])
                 InboundLinks |= 1u << member;
         }

@@ -25,7 +25,9 @@ internal sealed class RelayPolicy(int self, long bytesPerSecond)
     private long _refilledAtUs = long.MinValue;
 
     /// <summary>Returns the member ID of a datagram's next hop.</summary>
-    /// <param name="hops">The remaining route from the header, which must not be <see cref="RoutePath.Arrived"/>.</param>
+    /// <param name="hops">
+    /// The header field that encodes the remaining route. It must not be <see cref="RoutePath.Arrived"/>.
+    /// </param>
     /// <param name="destination">The member ID of the final destination.</param>
     public static int GetNextHop(byte hops, int destination) =>
         hops == RoutePath.LastRelay ? destination : hops - RoutePath.SecondRelayBase;

@@ -123,7 +123,8 @@ internal sealed record RouteTable(
         if (replyVia >= 0 && replyVia != member)
         {
             Add(paths, ref count, RoutePath.Via(replyVia));
-            // Only the last relay of a received datagram is known. It may not reach the member directly, so add two-relay paths.
+            // The member's datagram may have passed through two relays, and replyVia is only the last one. That relay may have no
+            // direct link to the member, so also reply over paths that continue through a second relay.
             if (isDirectLinkSilent)
                 AddSecondRelays(paths, ref count, member, replyVia);
         }

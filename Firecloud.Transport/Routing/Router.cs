@@ -18,8 +18,8 @@ namespace Firecloud.Transport.Routing;
 
 internal sealed class Router
 {
-    // The time without datagrams after which a direct link counts as silent. It elapses before a session's second probe timeout,
-    // which is when the session starts to use paths with two relays.
+    // The time without datagrams after which a direct link is considered silent. It must elapse before a session's second probe
+    // timeout (PTO), because the session then starts to retransmit over two-relay paths.
     private const long SilentAfterUs = 20_000;
 
     private readonly int _self;
@@ -103,8 +103,8 @@ internal sealed class Router
     public bool IsDirectLinkSilent(int member, long nowUs) => !HasReceivedSince(member, nowUs - SilentAfterUs);
 
     /// <summary>
-    /// Returns true if the direct link from a member worked so recently that the routes may not reflect its failure yet. This
-    /// method is thread-safe.
+    /// Returns true if a datagram arrived directly from a member within the route convergence time. If the link has failed since,
+    /// the routes may still use it. This method is thread-safe.
     /// </summary>
     public bool MayRouteBeStale(int member, long nowUs) =>
         _table.IsDirectLinkUp(member) || HasReceivedSince(member, nowUs - _settings.ConvergenceUs);
@@ -129,7 +129,8 @@ internal sealed class Router
         var isProbeDue = nowUs >= _nextProbeAtUs;
         if (isProbeDue)
         {
-            // Keep probing fast while a link is down, or the link-state reports that this node relays for others would expire.
+            // Do not slow down probing while a link between two other members is down. They receive each other's link-state
+            // reports through this node's probes, and those reports would expire.
             var maySlowDown = !IsBusy && !_links.HasFailedLink();
             _intervalUs = maySlowDown ? Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
             var jitterUs = _settings.JitterUs;
@@ -231,7 +232,7 @@ internal sealed class Router
         Publish();
         for (var member = 0; member < _count; member++)
         {
-            // A missing route is not reported here, because the session reports the peer as unreachable.
+            // Do not report the loss of all routes to a member, because its session already reports it as unreachable.
             if (member == _self || !_routes[member].IsKnown || _routes[member] == _reportedRoutes[member])
                 continue;
             _reportedRoutes[member] = _routes[member];

@@ -8,7 +8,7 @@ internal static class Platform
     /// <summary>The environment variable that tests set to 1 to run the portable code on Linux.</summary>
     public const string PortableVariable = "FIRECLOUD_PORTABLE";
 
-    /// <summary>Gets a value indicating whether the process may use the interfaces that only Linux has.</summary>
+    /// <summary>Gets whether the process may use Linux-specific APIs.</summary>
     [SupportedOSPlatformGuard("linux")]
     public static bool UsesLinuxApis { get; } =
         OperatingSystem.IsLinux() && Environment.GetEnvironmentVariable(PortableVariable) != "1";

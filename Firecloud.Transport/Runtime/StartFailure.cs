@@ -6,8 +6,13 @@ namespace Firecloud.Transport.Runtime;
 /// <summary>Interprets the exceptions of an actor system that fails to start.</summary>
 internal static class StartFailure
 {
-    /// <summary>Returns the innermost exception that states a remedy, or else the innermost exception.</summary>
-    /// <remarks><see cref="AggregateException.GetBaseException"/> stops at the first wrapper of another type.</remarks>
+    /// <summary>
+    /// Returns the innermost configuration or transport exception, because its message explains how to fix the problem. If there
+    /// is none, returns the innermost exception.
+    /// </summary>
+    /// <remarks>
+    /// <see cref="AggregateException.GetBaseException"/> is not sufficient, because it only unwraps aggregate exceptions.
+    /// </remarks>
     public static Exception GetCause(Exception error)
     {
         var cause = error.InnerException is { } inner ? GetCause(inner) : error;

@@ -61,7 +61,9 @@ internal sealed class KeyOwner(string name, bool isClient)
 
     public void Add(SecretKey key) => _keys = [.. _keys, key];
 
-    /// <summary>Replaces the keys with those of a reloaded identity, and reuses the instances of unchanged keys.</summary>
+    /// <summary>
+    /// Replaces this identity's keys with those from a reloaded configuration. Unchanged keys keep their existing instances.
+    /// </summary>
     public KeyOwner Adopt(KeyOwner next)
     {
         _keys =
@@ -119,14 +121,17 @@ internal sealed class KeyRing
     /// <summary>Gets the secret keys that cluster members use, in the order in which they are configured.</summary>
     public IReadOnlyList<SecretKey> Members => MemberOwner.Keys;
 
-    /// <summary>Gets the member secrets, against which reloaded client secrets are validated.</summary>
+    /// <summary>
+    /// Gets the member secrets. They are kept so that reloaded client secrets can be checked for conflicts with them.
+    /// </summary>
     public IReadOnlyList<string> MemberSecrets { get; }
 
     /// <summary>Gets the client identities in configuration order.</summary>
     public IReadOnlyList<KeyOwner> Clients => _clients;
 
     /// <summary>
-    /// Gets a checksum of the client secrets and their names, in any order. Each secret contributes only a one-way derivation.
+    /// Gets an order-independent checksum of the client names and secrets. It is computed from one-way hashes, so it does not
+    /// expose the secrets.
     /// </summary>
     public uint ClientsChecksum { get; private set; }
 
@@ -141,11 +146,11 @@ internal sealed class KeyRing
         return Base64Url.EncodeToString(derived);
     }
 
-    /// <summary>Takes over the clients of another ring, and marks the keys that it lacks as revoked.</summary>
+    /// <summary>Replaces the client secrets with those of the given key ring, and marks the removed secrets as revoked.</summary>
     public void ReplaceClients(KeyRing next)
     {
         var previousKeys = _clients.SelectMany(client => client.Keys).ToList();
-        // Sessions compare owners by reference, so a client that remains must keep its object.
+        // Reuse the KeyOwner instance of each client that is still configured, because sessions compare identities by reference.
         _clients = [.. next.Clients.Select(client => _clients.Find(old => old.Name == client.Name)?.Adopt(client) ?? client)];
         var keys = Members.Concat(_clients.SelectMany(client => client.Keys)).ToLookup(key => (int)key.Id);
         ClientsChecksum = next.ClientsChecksum;

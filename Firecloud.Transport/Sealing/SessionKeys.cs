@@ -3,8 +3,8 @@
 // mixes the resulting Diffie-Hellman value into the secret, like Noise's MixKey. The keys also depend on the digests of both
 // endpoints' handshake fields, so endpoints that saw different handshakes derive different keys.
 //
-// The secret does not reveal the Diffie-Hellman value. A recorded session therefore stays confidential, even from a client or
-// member that has the same secret.
+// The Diffie-Hellman value cannot be derived from the pre-shared secret. Captured traffic therefore stays confidential, even from
+// a client or member that has the same secret.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;

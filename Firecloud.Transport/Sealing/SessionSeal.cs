@@ -19,8 +19,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public const long PacketsPerKey = 1L << 22;
 
     /// <summary>
-    /// The number of valid packets for which decryption keeps using <see cref="Gcm.TryOpenWithoutException"/> after a forged
-    /// packet is detected. That method is slower, but does not throw a costly exception for each further forgery.
+    /// After a forged packet is detected, this many valid packets are decrypted with <see cref="Gcm.TryOpenWithoutException"/>.
+    /// That method is slower, but avoids a costly exception for each further forgery.
     /// </summary>
     private const int SafeOpenPacketsAfterForgery = 1_000;
 

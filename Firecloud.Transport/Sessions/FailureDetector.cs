@@ -17,8 +17,8 @@ namespace Firecloud.Transport.Sessions;
 internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
 {
     /// <summary>
-    /// The number of failed probes after which a peer may be suspected. The second probe is the first that takes every path, so
-    /// neither a lost packet nor a failed link causes a suspicion.
+    /// The number of unacknowledged probe packets after which a peer may be suspected. The second probe is sent over all paths,
+    /// including relays, so a single lost packet or failed link does not cause a suspicion.
     /// </summary>
     private const int SuspectAfterFailedProbes = 2;
 
@@ -50,8 +50,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private const long RecheckDelayUs = 5_000;
 
     /// <summary>
-    /// How long after the session's last acknowledgement the peer's link probes (heartbeats) still prove that the peer is alive,
-    /// in microseconds. The limit is needed because a peer keeps sending probes after it has closed the session.
+    /// The maximum time since the session's last acknowledgement, in microseconds, during which link probes (heartbeats) count as
+    /// proof of liveness. The limit is needed because a peer keeps sending link probes after it has closed the session.
     /// </summary>
     private const long LinkProbeValidityUs = 1_000_000;
 
@@ -90,7 +90,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         );
 
     /// <summary>
-    /// Gets or sets whether silence counts only while an acknowledgement is outstanding, because keep-alives may be rare.
+    /// Gets or sets whether the unreachability timeout runs only while an acknowledgement is outstanding. This mode is for mostly
+    /// idle sessions, which send few keep-alives, so a long silence is normal.
     /// </summary>
     public bool IsOnDemand { get; set; }
 
@@ -107,9 +108,9 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
             LastRoundTripUs = nowUs;
     }
 
-    /// <summary>Extends the timeouts, so that a process that runs late is not mistaken for a failed peer.</summary>
-    /// <param name="pauseUs">The duration of a local pause in microseconds, which does not count as the peer's silence.</param>
-    /// <param name="multiplier">The factor for the configured timeouts from now on. See <see cref="Timing.LocalHealth"/>.</param>
+    /// <summary>Extends the timeouts, so that a process pause or CPU starvation is not mistaken for a peer failure.</summary>
+    /// <param name="pauseUs">The duration of a local process pause in microseconds, which is excluded from the timeouts.</param>
+    /// <param name="multiplier">The new multiplier for the configured timeouts. See <see cref="Timing.LocalHealth"/>.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public void AllowForLateness(long pauseUs, int multiplier, long nowUs)
     {

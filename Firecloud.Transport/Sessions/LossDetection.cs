@@ -92,8 +92,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         );
 
     /// <summary>
-    /// Returns the number of consecutive probes whose acknowledgement is overdue. A probe may pass two relays, so it is allowed
-    /// two more round-trip times than a regular packet.
+    /// Returns the number of consecutive probe packets whose acknowledgement is overdue. A probe may travel through two relays,
+    /// so its deadline is two round-trip times later than that of a regular packet.
     /// </summary>
     public int CountFailedProbes(long nowUs) =>
         ProbeCount > 0 && nowUs - _waitingSinceUs < FirstProbeTimeoutUs + (2 * rtt.SmoothedUs) ? ProbeCount - 1 : ProbeCount;
@@ -136,7 +136,9 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         return spurious;
     }
 
-    /// <summary>Declares packets lost that exceed the packet threshold or the time threshold (RFC 9002, section 6.1).</summary>
+    /// <summary>
+    /// Marks packets as lost if they exceed the reordering threshold or the time threshold (RFC 9002, section 6.1).
+    /// </summary>
     public void DetectLost(long nowUs, List<SentPacket> lost)
     {
         LossTimeUs = long.MaxValue;

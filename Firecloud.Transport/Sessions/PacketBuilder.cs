@@ -48,7 +48,7 @@ internal sealed class PacketBuilder(
         && sent.ProbesLeft == 0
         && !sent.IsWindowFull;
 
-    // After two probe timeouts, use the base datagram size, because the path may drop only large datagrams.
+    // After two probe timeouts, fall back to the base datagram size, in case the path is dropping large datagrams.
     private int DatagramLimit => sent.ProbeTimeouts < 2 ? path.Mtu.Size : PathMtu.BaseSize;
 
     private bool HasData =>

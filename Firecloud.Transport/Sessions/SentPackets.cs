@@ -120,8 +120,8 @@ internal sealed class SentPackets(
     }
 
     /// <summary>
-    /// Declares all packets in flight lost after the peer has become unreachable. Also resets the congestion window and the path
-    /// MTU, because the path may change.
+    /// Marks all in-flight packets as lost when the peer becomes unreachable. Also resets the congestion window and the path MTU,
+    /// because the path may change.
     /// </summary>
     public void OnPeerUnreachable(long nowUs)
     {

@@ -25,7 +25,8 @@ internal sealed class Session
     /// </summary>
     public const int MinPayload = Gcm.NonceSize + Gcm.TagSize;
 
-    // How long an on-demand session keeps the normal keep-alive rate after it has sent data, because a response may be due.
+    // How long a mostly idle (on-demand) session expects a response after sending data. During this time, it sends keep-alives at
+    // the normal rate instead of the reduced rate.
     private const long ResponseExpectedUs = 500_000;
 
     private readonly ISessionOwner _owner;
@@ -213,8 +214,8 @@ internal sealed class Session
     }
 
     /// <summary>
-    /// Sets whether the session sends keep-alives at the normal rate only shortly after it has sent data. A node can then have
-    /// sessions with many peers that it rarely uses.
+    /// Enables or disables on-demand mode, which reduces the keep-alive rate unless the session has recently sent data. This
+    /// makes it cheap to keep sessions with many rarely used peers.
     /// </summary>
     public void SetOnDemand(bool isOnDemand, long nowUs)
     {
