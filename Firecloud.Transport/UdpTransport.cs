@@ -268,7 +268,8 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     }
 
     /// <summary>
-    /// Reads the client secrets of a configuration. The returned action applies them, and closes the sessions of removed secrets.
+    /// Reads the client secrets from a configuration. The returned action applies them, and closes any session that authenticated
+    /// with a secret that has been removed.
     /// </summary>
     /// <exception cref="ConfigurationException">A secret or its file is invalid.</exception>
     internal static Action PrepareClientSecrets(ActorSystem system, Config config)

@@ -3,17 +3,17 @@ using Firecloud.Transport.Budgets;
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>
-/// The limits of a session in bytes and its timeouts in microseconds. The file udp-transport.conf explains the values.
+/// A session's size limits, in bytes, and timeouts, in microseconds. The values are explained in udp-transport.conf.
 /// </summary>
 internal sealed record SessionSettings
 {
     /// <summary>The maximum time for which an acknowledgement is delayed so that it can be piggybacked on a response.</summary>
     public const long AckDelayUs = 2_000;
 
-    /// <summary>The loss probe timeout until the first round trip has been measured.</summary>
+    /// <summary>The loss probe timeout that applies until the first round trip has been measured.</summary>
     public const long InitialProbeUs = 50_000;
 
-    /// <summary>The lower bound of the loss probe timeout, which exceeds the scheduling delays of a busy machine.</summary>
+    /// <summary>The minimum loss probe timeout, chosen to exceed the thread scheduling delays on a busy machine.</summary>
     public const long MinProbeUs = 10_000;
 
     /// <summary>The maximum time that a closed association keeps sending its remaining data.</summary>
@@ -38,7 +38,9 @@ internal sealed record SessionSettings
     /// <summary>Gets whether the session sends keep-alives even if it has no associations.</summary>
     public required bool IsPersistent { get; init; }
 
-    /// <summary>Gets the account that is charged for the session's memory, or null if the memory is not accounted for.</summary>
+    /// <summary>
+    /// Gets the memory budget account that the session's buffers are charged to, or null if they are not tracked.
+    /// </summary>
     public IByteAccount? Account { get; init; }
 }
 

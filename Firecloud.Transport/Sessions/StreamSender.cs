@@ -34,7 +34,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _pending = new();
 
-    // The messages that have a stream offset and are not fully acknowledged. The entries before index _head are no longer in use.
+    // The messages that have been assigned a stream offset and are not yet fully acknowledged. The entries before index _head are
+    // no longer in use.
     private readonly List<Message> _messages = [];
     private readonly RangeSet _acked = new(); // The stream ranges that were acknowledged out of order.
     private readonly RangeSet _lost = new();

@@ -52,7 +52,10 @@ internal sealed class ConfigReader(Config config, string path)
         return members;
     }
 
-    /// <summary>Reads the path of a PEM file. The content of such a file is rejected without being printed.</summary>
+    /// <summary>
+    /// Reads the path of a PEM file. If the setting holds the file's content instead of a path, it is rejected and the value is
+    /// left out of the error message.
+    /// </summary>
     public string ReadPemPath(string key) =>
         ReadString(key) is var file && SecretFile.IsContent(file)
             ? throw InvalidSetting(key, "***", "the value looks like the content of a file. Specify the path of a PEM file.")
@@ -76,7 +79,7 @@ internal sealed class ConfigReader(Config config, string path)
     /// </summary>
     /// <param name="key">The name of the setting, relative to the section.</param>
     /// <param name="max">The maximum default limit, in bytes. This maximum applies only when the setting is 0.</param>
-    /// <param name="divisor">The divisor of the available memory.</param>
+    /// <param name="divisor">The number by which the available memory is divided when the setting is 0.</param>
     public long ReadMemoryLimit(string key, long max, int divisor = 8) =>
         ReadLongBytes(key, 0, TiB) switch
         {

@@ -103,7 +103,7 @@ internal static class HoconValidator
     /// Rejects a configuration that merges a substituted section (<c>${path}</c>) with other settings, because Akka would ignore
     /// the substituted settings.
     /// </summary>
-    /// <param name="file">The name of the source, for the message.</param>
+    /// <param name="file">The file name to use in error messages.</param>
     /// <param name="parsed">The configuration as parsed, without fallbacks.</param>
     /// <exception cref="ConfigurationException">The settings of a substituted section would be ignored.</exception>
     public static void CheckSubstitutions(string file, Config parsed)
@@ -134,7 +134,8 @@ internal static class HoconValidator
     private static int LengthUntil(ReadOnlySpan<char> text, string delimiter) =>
         text.IndexOf(delimiter) is >= 0 and var found ? found : text.Length;
 
-    // A path such as "C:\temp\new" has only valid escape sequences, so it is recognized by its drive letter.
+    // Also reports a single backslash after a drive letter, because a Windows path such as "C:\temp\new" happens to contain only
+    // valid escape sequences.
     private static bool HasUnescapedBackslash(ReadOnlySpan<char> quoted)
     {
         for (var i = 1; i < quoted.Length - 1; i++)

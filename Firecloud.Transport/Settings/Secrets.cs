@@ -12,7 +12,10 @@ namespace Firecloud.Transport.Settings;
 /// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
 internal static partial class Secrets
 {
-    /// <summary>The remedy for a weak secret of a node. It does not apply to a client, which cannot choose its secret.</summary>
+    /// <summary>
+    /// The advice in the error message for a weak secret in a node's configuration. The advice does not apply to clients, which
+    /// cannot choose their secret.
+    /// </summary>
     internal const string WeakSecretRemedy =
         "Generate a secret with: firecloud new-secret. Then roll it out as described in docs/operations/runbook.md, Secrets.";
 
@@ -27,13 +30,13 @@ internal static partial class Secrets
     /// <summary>Gets the default settings from secrets.conf.</summary>
     public static Config Defaults { get; } = ConfigurationFactory.FromResource<UdpSettings>("Firecloud.Transport.secrets.conf");
 
-    /// <summary>Returns the entries of the <c>secrets</c> setting, without reading the files that they name.</summary>
+    /// <summary>Returns the entries of the <c>secrets</c> setting as written, without resolving "file:PATH" entries.</summary>
     public static List<string> GetEntries(Config config) => SettingTypes.GetStrings(config, $"{Section}.secrets");
 
     /// <inheritdoc cref="UdpSettings.AllowInsecure"/>
     public static bool AllowsInsecure(Config config) => CreateReader(config).ReadBoolean("allow-insecure");
 
-    /// <summary>Returns true if clients may use the secret that is derived from a member secret.</summary>
+    /// <summary>Returns true if clients may authenticate with the client secret that is derived from a member secret.</summary>
     public static bool AcceptsDerived(Config config) => CreateReader(config).ReadBoolean("derived-client-secret");
 
     /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
@@ -97,7 +100,7 @@ internal static partial class Secrets
             );
     }
 
-    /// <summary>Returns the paths of the files from which a configuration takes client secrets.</summary>
+    /// <summary>Returns the paths of the client secret files that a configuration refers to.</summary>
     internal static IEnumerable<string> GetClientFiles(Config config) =>
         SettingTypes
             .GetItems(SettingTypes.Find(config, $"{Section}.client-secrets"))
@@ -105,7 +108,10 @@ internal static partial class Secrets
             .Where(source => source.StartsWith(FilePrefix, StringComparison.Ordinal))
             .Select(source => source[FilePrefix.Length..]);
 
-    /// <summary>Hides what looks like a secret or a hash, which a syntax error can move into any key or value.</summary>
+    /// <summary>
+    /// Masks any text that looks like a secret or a hash. After a HOCON syntax error, a secret can end up in any setting's name
+    /// or value, and from there in an error message.
+    /// </summary>
     internal static string Redact(string text) => SecretPattern().Replace(text, "***");
 
     [GeneratedRegex(@"pbkdf2\S*|(?=[a-z+/_-]*[A-Z0-9])[\w+/-]{22,}")]

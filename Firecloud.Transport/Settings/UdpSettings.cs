@@ -22,7 +22,7 @@ internal sealed class UdpSettings
     /// <summary>The time allowed for opening an association, in microseconds.</summary>
     public const long ConnectTimeoutUs = 1_000_000;
 
-    // The interval between link probes among members under load.
+    // The interval at which cluster members probe the links to each other while they are under load.
     private const int LinkProbeIntervalMs = 25;
 
     private readonly ConfigReader _advanced;
@@ -118,7 +118,7 @@ internal sealed class UdpSettings
     /// <summary>Gets the session settings that <see cref="ForPeer"/> adapts to each peer.</summary>
     public SessionSettings Session { get; }
 
-    /// <summary>Gets whether frames may bypass the mailboxes of Akka.Remote.</summary>
+    /// <summary>Gets whether encoded actor messages (frames) may bypass the Akka.Remote mailboxes.</summary>
     public bool FastPath { get; }
 
     /// <summary>Gets or sets the lowercase "host:port" names of the cluster members, indexed by member ID.</summary>
@@ -173,7 +173,7 @@ internal sealed class UdpSettings
     /// </summary>
     public long ClientBufferBytes { get; }
 
-    /// <summary>Gets the maximum number of associations in the session of a client.</summary>
+    /// <summary>Gets the maximum number of Akka associations per client session.</summary>
     public int MaxClientAssociations { get; }
 
     // The following durations are in microseconds.
@@ -215,14 +215,18 @@ internal sealed class UdpSettings
         Members.Count > 0
         && ((peer is not null && Members.Contains($"{peer.Host}:{peer.Port}")) || Members.Contains(remote.ToString()));
 
-    /// <summary>Gets or sets the host:port names of the peers that are not members but have the members' secret.</summary>
+    /// <summary>
+    /// Gets or sets the host:port addresses of non-member peers that hold the member secret. Clients may not use these addresses.
+    /// </summary>
     public IReadOnlySet<string> ReservedAddresses
     {
         get => Volatile.Read(ref field);
         set => Volatile.Write(ref field, value);
     } = new HashSet<string>();
 
-    /// <summary>Returns true if no client may use a peer's address, because it is a member's address or is reserved.</summary>
+    /// <summary>
+    /// Returns true if clients are forbidden to use the given address, because it belongs to a member or is reserved.
+    /// </summary>
     /// <inheritdoc cref="IsMember"/>
     public bool IsReserved(Address? peer, IPEndPoint remote) =>
         IsMember(peer, remote)

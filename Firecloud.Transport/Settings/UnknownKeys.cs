@@ -6,7 +6,8 @@ namespace Firecloud.Transport.Settings;
 /// <summary>Detects unknown settings, so that a misspelled name does not silently leave the default in effect.</summary>
 internal static class UnknownKeys
 {
-    // These section names are ignored when suggesting a similar setting, so that a setting in the wrong section is matched.
+    // These section names are ignored when looking for a similar setting to suggest, so that a setting placed in the wrong
+    // section still gets a suggestion.
     private static readonly string[] Sections = ["akka", "remote", "firecloud-udp", "firecloud", "advanced", "security", "resp"];
 
     /// <summary>Throws if the reference configuration does not define one of the given settings.</summary>
@@ -32,7 +33,7 @@ internal static class UnknownKeys
     public static IEnumerable<string> GetPaths(Config config, string section) =>
         GetPaths(SettingTypes.Find(config, section), section);
 
-    /// <summary>Returns the paths of all scalar and list settings in a value that has the given path.</summary>
+    /// <summary>Returns the paths of all scalar and list settings nested in a value, each prefixed with the given path.</summary>
     public static IEnumerable<string> GetPaths(HoconValue? value, string path = "") => GetLeaves(value, path).Select(l => l.Path);
 
     /// <summary>Returns the path and the value of every scalar and list setting in a section.</summary>

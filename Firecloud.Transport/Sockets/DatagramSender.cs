@@ -37,7 +37,7 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     /// <summary>Sends a datagram, or adds it to the calling thread's current batch.</summary>
     /// <param name="datagram">The datagram, which is copied if it is batched or delayed.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address.</param>
+    /// <param name="key">The same destination as a lookup key, which selects the faults to inject.</param>
     public void Send(ReadOnlySpan<byte> datagram, SocketAddress to, PeerKey key)
     {
         Interlocked.Increment(ref _datagrams);

@@ -9,7 +9,7 @@ using Firecloud.Transport.Runtime;
 namespace Firecloud.Transport.Sockets;
 
 /// <param name="local">The local address of the socket.</param>
-/// <param name="file">The path of the kernel's UDP socket table. Tests pass a file instead of null.</param>
+/// <param name="file">The path of a substitute socket table for tests, or null to read the kernel's table.</param>
 internal sealed class KernelDrops(IPEndPoint local, string? file = null)
 {
     /// <summary>

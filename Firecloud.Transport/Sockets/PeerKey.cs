@@ -58,7 +58,8 @@ internal readonly record struct PeerKey(ulong High, ulong Low, ushort Port)
         return new IPEndPoint(new IPAddress(IsIPv4 ? bytes[12..16] : bytes[..16]), Port);
     }
 
-    // The default hash of a ulong XORs its halves, so a peer with an IPv6 prefix could choose colliding addresses.
+    // Hash the 32-bit halves separately. The default ulong hash XORs them, so a peer that controls an IPv6 prefix could choose
+    // addresses that collide.
     public override int GetHashCode() => HashCode.Combine((uint)High, (uint)(High >> 32), (uint)Low, (uint)(Low >> 32), Port);
 
     public override string ToString() => ToEndPoint().ToString();

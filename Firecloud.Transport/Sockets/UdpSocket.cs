@@ -100,7 +100,10 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Formats the kernel setting for a receive buffer of the given size. The macOS limit includes overhead.</summary>
+    /// <summary>
+    /// Formats the sysctl setting that permits a receive buffer of the given size. On macOS the value is doubled, because the
+    /// limit there includes kernel overhead.
+    /// </summary>
     public static string FormatBufferLimit(int bytes) =>
         OperatingSystem.IsMacOS() ? $"kern.ipc.maxsockbuf={2L * bytes}" : $"net.core.rmem_max={bytes}";
 
@@ -112,7 +115,10 @@ internal sealed class UdpSocket : IDisposable
         + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w {FormatBufferLimit(requestedBytes)} "
         + "(on Linux, persist the setting in /etc/sysctl.d), or decrease advanced.receive-buffer.";
 
-    /// <summary>Halves a buffer size until the kernel accepts it. macOS can refuse a size that Linux would reduce.</summary>
+    /// <summary>
+    /// Sets a socket buffer size, halving it until the kernel accepts it. Linux silently caps a size that is too large, but macOS
+    /// can reject it.
+    /// </summary>
     public static void SetLargestAccepted(int bytes, Action<int> setSize)
     {
         try

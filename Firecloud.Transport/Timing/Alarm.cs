@@ -3,8 +3,8 @@ namespace Firecloud.Transport.Timing;
 
 /// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
 /// <param name="timer">
-/// The timer on which the thread sleeps, or null to sleep on a monitor. With a monitor, every earlier deadline wakes the thread
-/// an additional time. The alarm disposes of the timer when it is turned off.
+/// The timer on which the thread sleeps, or null to use Monitor.Wait, which costs an extra wake-up whenever the deadline moves
+/// earlier. The timer is disposed when the alarm is turned off.
 /// </param>
 internal sealed class Alarm(KernelTimer? timer = null)
 {
@@ -14,7 +14,8 @@ internal sealed class Alarm(KernelTimer? timer = null)
     private readonly object _gate = new();
     private long _deadlineUs = long.MaxValue;
 
-    // The time at which the timer thread should wake. It is later than the deadline if the deadline was set in the past.
+    // The time at which the timer thread should wake: the deadline, or the time of the Set call if the deadline had already
+    // passed.
     private long _dueUs = long.MaxValue;
     private long _lastWakeUs = MonotonicClock.NowUs;
 
@@ -50,8 +51,8 @@ internal sealed class Alarm(KernelTimer? timer = null)
 
     /// <summary>Blocks until the deadline is reached, for at most one second.</summary>
     /// <returns>
-    /// The current time and the time by which the thread is late, both in microseconds. The time since the previous call
-    /// returned also counts as late, because the process may be paused while the thread runs its timers.
+    /// The current time and the thread's wake-up delay, both in microseconds. The delay includes the time between the previous
+    /// return and this call, because the process may also be paused while the thread runs its timers.
     /// </returns>
     public (long NowUs, long LateUs) Wait()
     {

@@ -32,7 +32,9 @@ internal sealed class KernelTimer : IDisposable
         }
     }
 
-    /// <summary>Replaces the expiration time with the time that is the given number of milliseconds from now.</summary>
+    /// <summary>
+    /// Sets the timer to expire after the given number of milliseconds, replacing any previous expiration time.
+    /// </summary>
     public void Start(int delayMs)
     {
         // The extra nanosecond is needed because a delay of zero would stop the timer.

@@ -4,7 +4,9 @@
 // This class does no I/O and reads no clock. Only the timer thread calls OnTimer.
 namespace Firecloud.Transport.Timing;
 
-/// <summary>Detects pauses of the transport's threads, and derives the factor by which failure detection slows down.</summary>
+/// <summary>
+/// Detects pauses of the transport's threads, and derives a multiplier that extends the failure detection timeouts.
+/// </summary>
 /// <param name="startUs">The current time in microseconds.</param>
 internal sealed class LocalHealth(long startUs)
 {
@@ -23,7 +25,9 @@ internal sealed class LocalHealth(long startUs)
     /// </summary>
     private const long StepUs = 25_000;
 
-    /// <summary>Longer pauses count as this many microseconds, so that the multiplier decays within a bounded time.</summary>
+    /// <summary>
+    /// The cap on a recorded pause duration, in microseconds, which bounds the time that the multiplier takes to decay.
+    /// </summary>
     private const long MaxPauseUs = 500_000;
 
     private const double HalfLifeUs = 5_000_000;
@@ -31,8 +35,8 @@ internal sealed class LocalHealth(long startUs)
     private long _lastTimerUs = startUs;
     private long _currentPauseUs;
 
-    // The two longest recent pauses, which decay exponentially. The multiplier follows the second, because a single pause, such
-    // as a garbage collection or a migration of the virtual machine, does not predict another.
+    // The two longest recent pause durations, which decay exponentially. The multiplier is based on the second longest, because a
+    // single pause, such as a garbage collection or a virtual machine migration, does not predict another.
     private double _longestUs;
     private double _secondLongestUs;
     private volatile int _multiplier = 1;
@@ -42,12 +46,12 @@ internal sealed class LocalHealth(long startUs)
     /// </summary>
     public int Multiplier => IsOverloaded ? Math.Max(_multiplier, OverloadMultiplier) : _multiplier;
 
-    /// <summary>Gets the factor that the recent pauses alone require.</summary>
+    /// <summary>Gets the timeout multiplier that results from recent pauses, ignoring overload.</summary>
     public int PauseMultiplier => _multiplier;
 
     /// <summary>
-    /// Gets or sets a value indicating whether the node receives more requests than it can serve. The pauses of such a node are
-    /// predictable, so the timeouts are stretched before the first pause causes a needless failover.
+    /// Gets or sets a value indicating whether the node receives more requests than it can serve. An overloaded node is likely to
+    /// pause, so the failure detection timeouts are extended in advance to avoid a needless failover.
     /// </summary>
     public bool IsOverloaded { get; set; }
 
@@ -57,7 +61,9 @@ internal sealed class LocalHealth(long startUs)
     /// <param name="isReceiverStalled">
     /// True if datagrams have been waiting since the previous run and the receive thread has processed none of them.
     /// </param>
-    /// <returns>The time since the previous run that must not count as the silence of a peer, in microseconds.</returns>
+    /// <returns>
+    /// The local pause time since the previous run, in microseconds, which must not count toward peer timeouts.
+    /// </returns>
     public long OnTimer(long nowUs, long timerLateUs, bool isReceiverStalled)
     {
         var elapsedUs = nowUs - _lastTimerUs;

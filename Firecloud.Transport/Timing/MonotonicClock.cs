@@ -8,6 +8,6 @@ namespace Firecloud.Transport.Timing;
 /// </summary>
 internal static class MonotonicClock
 {
-    // On Windows, the frequency of the timestamps is not always a multiple of 1 MHz.
+    // GetElapsedTime does the conversion, because on Windows the Stopwatch frequency is not always a multiple of 1 MHz.
     public static long NowUs => Stopwatch.GetElapsedTime(0).Ticks / TimeSpan.TicksPerMicrosecond;
 }

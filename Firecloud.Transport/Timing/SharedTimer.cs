@@ -8,8 +8,8 @@ namespace Firecloud.Transport.Timing;
 /// process, a wake-up costs more than the work of a typical job. This class is thread-safe.
 /// </summary>
 /// <remarks>
-/// A job runs on the tick that is nearest to its due time. Joining the ticks therefore shifts a job once by up to half a tick,
-/// after which the job keeps its interval. The timer stops while there are no jobs.
+/// A job runs on the tick that is nearest to its due time. Its first run can therefore be off by up to half a tick, but later
+/// runs keep the interval. The timer stops while there are no jobs.
 /// </remarks>
 internal sealed class SharedTimer : IRunnable
 {
@@ -31,10 +31,10 @@ internal sealed class SharedTimer : IRunnable
         _timer = time.CreateStoppedTimer(static timer => InlineWorkQueue.RunOnPool((SharedTimer)timer!), this);
     }
 
-    /// <summary>Runs a job once after its interval, provided that the interval is a small multiple of the tick.</summary>
+    /// <summary>Schedules one run of a job after the given interval, which must be a small multiple of the tick period.</summary>
     /// <param name="job">The job, which must neither block nor throw.</param>
     /// <param name="interval">The interval of the job.</param>
-    /// <returns>False if the interval does not fit the ticks, in which case the job needs its own timer.</returns>
+    /// <returns>False if the interval is not such a multiple, in which case the job needs its own timer.</returns>
     public bool TryAdd(Action job, TimeSpan interval)
     {
         if (interval.TotalMilliseconds is < TickMs or > MaxIntervalMs || interval.TotalMilliseconds % TickMs != 0)

@@ -30,7 +30,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     /// </summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
-    /// <summary>Gets or sets the timer of repeated messages. Actor systems that use the same timer wake up together.</summary>
+    /// <summary>Gets or sets the timer that sends periodic messages. Actor systems that share a timer wake up together.</summary>
     internal SharedTimer SharedTimer { get; set; } = new(TimeProvider.System);
 
     /// <inheritdoc/>
@@ -72,8 +72,8 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         ICancelable cancelable
     )
     {
-        // Only messages share a timer, because an arbitrary action could block the other jobs. The timer is not shared under a
-        // test clock, where sharing saves nothing.
+        // Only scheduled messages use the shared timer, because an arbitrary action could block the timer's other jobs. The
+        // shared timer is not used with a test clock, where it saves nothing.
         Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharesTimer: Time == TimeProvider.System);
     }
 

@@ -5,7 +5,7 @@ using Akka.Management.Cluster.Bootstrap;
 
 namespace Firecloud.Hosting;
 
-/// <summary>Configures the Akka.Discovery method "firecloud" for the cluster bootstrap of Akka.Management.</summary>
+/// <summary>Configures the "firecloud" Akka.Discovery method for Akka.Management Cluster Bootstrap.</summary>
 public static class FirecloudDiscovery
 {
     internal const string LeaseSetting = "akka.discovery.firecloud.lease-duration";
@@ -27,8 +27,8 @@ public static class FirecloudDiscovery
         """;
 
     /// <summary>
-    /// Gets the settings that select this method without Akka.Hosting. They must take precedence over the defaults of
-    /// Akka.Management and Akka.Discovery.
+    /// Gets the settings that enable Firecloud discovery in applications that do not use Akka.Hosting. They must take precedence
+    /// over the Akka.Management and Akka.Discovery defaults.
     /// </summary>
     public static Config DefaultConfiguration => ConfigurationFactory.ParseString($"{Defaults}\n{AkkaOverrides}");
 
@@ -45,8 +45,8 @@ public static class FirecloudDiscovery
     /// The minimum time for which a crashed node stays registered, from 100 ms to 1 hour. The default is 15 seconds.
     /// </param>
     /// <param name="isDefaultPlugin">
-    /// If false, the node registers, but the cluster bootstrap keeps its discovery method. This is the first step in replacing
-    /// the method of a running cluster.
+    /// If false, the node registers in Firecloud, but Cluster Bootstrap keeps its current discovery method. Use false as the
+    /// first step when migrating a running cluster to Firecloud discovery.
     /// </param>
     /// <exception cref="ArgumentException">The service name is empty.</exception>
     public static AkkaConfigurationBuilder WithFirecloudDiscovery(
@@ -77,8 +77,9 @@ public static class FirecloudDiscovery
     }
 
     /// <summary>
-    /// Forms or joins the service's cluster without seed nodes. This method calls <see cref="WithFirecloudDiscovery"/> and starts
-    /// Akka.Management and its cluster bootstrap, so it replaces <c>WithClusterBootstrap</c>. One node can form the cluster.
+    /// Forms or joins the service's Akka cluster without seed nodes. This method calls <see cref="WithFirecloudDiscovery"/> and
+    /// starts Akka.Management and Cluster Bootstrap, so it replaces <c>WithClusterBootstrap</c>. A single node is enough to form
+    /// the cluster.
     /// </summary>
     /// <inheritdoc cref="WithFirecloudDiscovery"/>
     public static AkkaConfigurationBuilder WithFirecloudBootstrap(

@@ -4,8 +4,8 @@ using Akka.Management.Cluster.Bootstrap;
 namespace Firecloud.Hosting;
 
 /// <summary>
-/// Lets a node form a cluster only after it has claimed the service in Firecloud. Akka's decider alone depends on timing, because
-/// it acts on the results of earlier lookups and probes.
+/// Lets a node form a new Akka cluster only after it has claimed the exclusive right to do so in Firecloud. Akka's default
+/// decider alone is subject to races, because it acts on lookup and probe results that may be stale.
 /// </summary>
 internal sealed class FirecloudJoinDecider : LowestAddressJoinDecider
 {
@@ -19,7 +19,8 @@ internal sealed class FirecloudJoinDecider : LowestAddressJoinDecider
         var decision = await base.Decide(info).ConfigureAwait(false);
         if (decision is not JoinSelf)
             return decision;
-        // Wait indefinitely, because a timeout could abandon a successful claim, which would block every other node.
+        // Wait without a timeout. Otherwise, this node could win the right to form the cluster without using it, which would
+        // block every other node.
         var claim = LocalRegistration.Get(_system).Actor.Ask<bool>(new RegistrationActor.Claim(), Timeout.InfiniteTimeSpan);
         return await claim.ConfigureAwait(false) ? decision : KeepProbing.Instance;
     }

@@ -12,7 +12,8 @@ namespace Firecloud.Hosting;
 /// <summary>An Akka extension that validates the settings and starts the <see cref="RegistrationActor"/>.</summary>
 internal sealed class LocalRegistration : IExtension
 {
-    // An outage must not delay the shutdown for long. If the deregistration times out, other nodes treat this node as crashed.
+    // A Firecloud outage must not delay the shutdown for long. If the deregistration times out, other nodes treat this node as
+    // crashed.
     private static readonly TimeSpan DeregisterTimeout = TimeSpan.FromSeconds(3);
 
     private LocalRegistration(ExtendedActorSystem system)
@@ -53,7 +54,8 @@ internal sealed class LocalRegistration : IExtension
         }
         if (lease < TimeSpan.FromMilliseconds(100) || lease > TimeSpan.FromHours(1))
             throw new ConfigurationException($"{FirecloudDiscovery.LeaseSetting} is {lease}, but must be from 100 ms to 1 hour.");
-        // The cluster bootstrap recognizes the local node by the host of a URI, which is lowercase and has brackets for IPv6.
+        // Normalize the host as in a URI (lowercase, with brackets for IPv6), because Cluster Bootstrap uses that form to
+        // recognize the local node.
         return new Registration(node, new UriBuilder("http", host).Uri.Host, port, lease);
     }
 

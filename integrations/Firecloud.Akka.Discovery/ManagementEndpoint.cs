@@ -9,10 +9,10 @@ using Akka.Management.Dsl;
 
 namespace Firecloud.Hosting;
 
-/// <summary>Starts the HTTP endpoint of Akka.Management with either version of its web server, Ceen.Httpd.</summary>
+/// <summary>Starts the Akka.Management HTTP endpoint with version 0.9.9 or 0.9.10 of its web server, Ceen.Httpd.</summary>
 /// <remarks>
-/// Akka.Management 1.5.73 accepts Ceen.Httpd 0.9.10, but calls an overload that exists only in 0.9.9. This class uses reflection,
-/// because a reference to 0.9.10 would force that version on applications in which Akka.Management works.
+/// Akka.Management 1.5.73 accepts Ceen.Httpd 0.9.10, but calls an overload that exists only in 0.9.9. This class calls 0.9.10
+/// through reflection, because a package reference would force that version on applications that work with 0.9.9.
 /// </remarks>
 internal static class ManagementEndpoint
 {
@@ -23,7 +23,10 @@ internal static class ManagementEndpoint
 
     private delegate Task Handler(Stream stream, EndPoint remote, string logId, Func<bool> isConnected);
 
-    /// <summary>Throws if Akka.Management also starts itself, and will terminate the actor system when that fails.</summary>
+    /// <summary>
+    /// Throws if Akka.Management is configured to start automatically with Ceen.Httpd 0.9.10, because that start would fail and
+    /// terminate the actor system.
+    /// </summary>
     public static void ValidateAutoStart(Config config)
     {
         var extensions = string.Join(' ', config.GetStringList("akka.extensions", []));

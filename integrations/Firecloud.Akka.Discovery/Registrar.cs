@@ -2,13 +2,16 @@ using Firecloud.Client;
 
 namespace Firecloud.Hosting;
 
-/// <summary>One node's part of the protocol in docs/internals/akka-discovery.md. Calls must not overlap.</summary>
+/// <summary>
+/// Maintains the local node's discovery registration and deletes expired ones (see docs/internals/akka-discovery.md). Calls must
+/// not overlap.
+/// </summary>
 internal sealed class Registrar(IFirecloudClient client, string service, Registration self)
 {
     public const int RenewalsPerLease = 10;
 
-    // The number of versions of a registration that a reader must see to know that a renewal started after its first read. The
-    // write of the second version may already have been in flight during that read.
+    // Once a reader has seen this many versions of a registration, the latest renewal must have started after the reader's first
+    // read. Two are not enough, because the second version's write may already have been in flight during that read.
     private const int FreshVersion = 3;
 
     private Dictionary<string, Observation> _observations = [];
@@ -18,26 +21,34 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
 
     public string Service => service;
 
-    /// <summary>Gets a value indicating whether a starting node treats members whose leases have ended as crashed.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a starting node may replace the existing Akka cluster, by assuming that members with
+    /// expired leases have crashed.
+    /// </summary>
     public bool ReplacesCluster { get; init; }
 
     /// <summary>
-    /// Gets a node whose lease has expired but which may only be paused or partitioned, or null if there is none.
+    /// Gets a node that stays registered despite its expired lease, because it may be paused or partitioned rather than crashed.
+    /// The value is null if there is no such node.
     /// </summary>
     public string? Unresponsive { get; private set; }
 
     /// <summary>Gets the minimum time from the end of one call of <see cref="RenewAsync"/> to the start of the next.</summary>
     public TimeSpan Interval => self.Lease / RenewalsPerLease;
 
-    /// <summary>Gets a member of the cluster that has replaced the local node's cluster, or null if there is none.</summary>
+    /// <summary>
+    /// Gets a member of another Akka cluster that took over the service after the local registration expired, or null if there is
+    /// none.
+    /// </summary>
     public string? ReplacedBy => _observations.FirstOrDefault(o => o.Value.ForeignRenewals >= RenewalsPerLease).Key;
 
     /// <summary>Renews the local registration.</summary>
     /// <param name="members">The members of the local node's cluster, which is empty until the node has joined.</param>
-    /// <param name="expireOthers">Whether this node measures the leases of the others and deletes the expired ones.</param>
+    /// <param name="expireOthers">Whether to track the other nodes' leases and delete their expired registrations.</param>
     public async Task RenewAsync(IReadOnlyCollection<string> members, bool expireOthers)
     {
-        // A failure discards the observations, because the other nodes may have been unable to renew too.
+        // Clear the observed lease ages until this call succeeds. If it fails, the other nodes may have been unable to renew too,
+        // so the timing of their leases must restart.
         var previous = _observations;
         (_observations, Unresponsive) = ([], null);
         _isMember |= members.Contains(self.Node);
@@ -61,7 +72,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
                     }
                     : new Observation(version, TimeSpan.Zero, last.Versions + 1, isForeign ? last.ForeignRenewals + 1 : 0);
         }
-        // A node without IsMember may still be a member, because it can be paused between joining and setting the flag.
+        // A node whose IsMember flag is false may still be a member, because it can pause between joining and setting the flag.
         var hasMember = all.Exists(r => r.Value.IsMember);
         var mayLackMark = all.Exists(r =>
             !r.Value.IsMember && !HasOwnEndpoint(r.Value) && current[r.Value.Node].Versions < FreshVersion
@@ -77,7 +88,10 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
         _observations = current;
     }
 
-    /// <summary>Returns true if the local node may form a cluster, because it is now the only registered member.</summary>
+    /// <summary>
+    /// Tries to claim the right to form a new Akka cluster by registering the local node as a member. Returns true if it is then
+    /// the only registered member.
+    /// </summary>
     public async Task<bool> TryClaimAsync()
     {
         // Check before writing, so that a claim that cannot succeed does not obstruct the claims of other nodes.
@@ -105,8 +119,8 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
         bool LacksMark((Registration Value, EntryVersion) each) => !each.Value.IsMember && members.Contains(each.Value.Node);
     }
 
-    // No timeout distinguishes a paused member from a crashed one. A member is gone only if its cluster has removed it, or if
-    // another process listens on its port.
+    // A timeout cannot distinguish a paused member from a crashed one. A member is known to be gone only if its cluster has
+    // removed it, or if another process now listens on its port.
     private bool MayExpire(Registration other, IReadOnlyCollection<string> members, bool hasMember, bool mayLackMark) =>
         members.Count > 0
             ? !members.Contains(other.Node)
@@ -119,7 +133,7 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
             .Where(r => r.Value.IsMember)
             .Select(r => r.Value.Node);
 
-    // The condition prevents a delayed write with an unknown outcome from undoing a claim.
+    // Uses compare-and-set, so that a delayed earlier write cannot overwrite this node's claim to form the cluster.
     private async Task WriteAsync(bool isMember)
     {
         var value = (self with { IsMember = isMember }).ToJson();

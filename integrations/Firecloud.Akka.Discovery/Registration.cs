@@ -34,7 +34,7 @@ internal sealed record Registration(string Node, string Host, int Port, TimeSpan
     public static string Prefix(string service) => $"akka/discovery/{Uri.EscapeDataString(service)}/";
 }
 
-/// <summary>The generated serializer of registrations.</summary>
+/// <summary>The source-generated JSON serializer context for registrations.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(Registration))]
 internal sealed partial class RegistrationJson : JsonSerializerContext;

@@ -85,7 +85,8 @@ internal sealed class EmbeddedNode : IExtension
         await Node.System.Terminate().ConfigureAwait(false);
     }
 
-    // Shuts down the application, because its client needs the node, and only a process restart can restart the node.
+    // Shuts down the application, because its Firecloud client depends on the embedded node, which cannot be restarted without
+    // restarting the process.
     private void OnNodeTerminated(ActorSystem application)
     {
         if (_isStopping)
@@ -110,7 +111,8 @@ internal sealed class EmbeddedNode : IExtension
 
     private sealed class Provider : ExtensionIdProvider<EmbeddedNode>
     {
-        // The first caller can be an actor of the application. A new thread keeps that actor's context out of the node.
+        // Create the extension on a new thread, because the caller may be an application actor whose thread-local actor context
+        // must not leak into the node's actor system.
         public override EmbeddedNode CreateExtension(ExtendedActorSystem system) =>
             Task
                 .Factory.StartNew(

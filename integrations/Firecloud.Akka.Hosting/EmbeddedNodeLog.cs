@@ -17,7 +17,7 @@ internal sealed class EmbeddedNodeLog : AkkaLog
 
     private readonly ILogger? _logger = LoggerOfNewSystem.Value;
 
-    /// <summary>Returns the settings with this class as the default logger.</summary>
+    /// <summary>Returns the given settings, extended to select this class as the default logger.</summary>
     public static Config AddTo(Config settings)
     {
         var name = $"{typeof(EmbeddedNodeLog).FullName}, {typeof(EmbeddedNodeLog).Assembly.GetName().Name}";

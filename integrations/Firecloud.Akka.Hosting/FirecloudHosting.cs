@@ -40,14 +40,14 @@ public static class FirecloudHosting
         string[] addresses = [.. nodes];
         if (addresses.Length > 0)
             _ = ClientSystem.ParseAddresses(addresses);
-        // The client is created on first use, so an unusable secret would otherwise not fail the start of the application.
+        // Validate the secret now, so that an invalid one fails at startup. The client is not created until its first use.
         if (options?.Secret is { Length: > 0 })
             _ = ClientSystem.BuildConfig(options);
         builder.AddHocon(FirecloudLease.DefaultConfiguration, HoconAddMode.Append);
         lease?.Apply(builder);
         if (options is not null)
             builder.AddSetup(new SystemClient.OptionsSetup(options));
-        // The secret stays out of the configuration, which applications log with akka.log-config-on-start.
+        // Keep the secret out of the HOCON configuration, because akka.log-config-on-start would write it to the log.
         return builder.AddHocon(
             $"{SystemClient.Section} {{\nnodes = {Hocon.List(addresses)}\n"
                 + (options?.FastPath == false ? "fast-path = off\n" : "")

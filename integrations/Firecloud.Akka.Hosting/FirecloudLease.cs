@@ -145,7 +145,8 @@ public sealed class FirecloudLease : Lease, IDisposable
         Volatile.Read(ref _heldLock)?.Abandon();
     }
 
-    // The split brain resolver downs its own side after one failed call, so a brief outage must not end the call.
+    // Retries through brief outages, because the split brain resolver downs its own side of a partition after a single failed
+    // attempt to acquire the lease.
     private async Task<FirecloudResult<FirecloudLock?>> RetryAcquireAsync(LockKey key, TimeSpan requestTimeout)
     {
         var (store, budget) = (_client.Operations, 2 * requestTimeout);

@@ -46,8 +46,8 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Gets or sets the start of every lease's lock name. The default is <c>akka/</c>. Akka.NET clusters that share a store and
-    /// an actor system name need different prefixes. All nodes of one cluster must use the same prefix.
+    /// Gets or sets the prefix of the lock names used for leases. The default is <c>akka/</c>. Akka.NET clusters that share a
+    /// store and an actor system name need different prefixes. All nodes of one cluster must use the same prefix.
     /// </summary>
     public string KeyPrefix
     {

@@ -6,8 +6,8 @@ using Firecloud.Client;
 namespace Firecloud.Hosting;
 
 /// <summary>
-/// Delays the stop of an embedded node whose application was downed. A split brain resolver does not know the store's votes, so
-/// it can down the processes that hold the quorum on which the surviving side depends.
+/// Delays stopping an embedded Firecloud node after Akka.Cluster has downed its application. The split brain resolver is unaware
+/// of Firecloud's quorum, so it can down nodes whose votes the surviving side still needs.
 /// </summary>
 internal static class QuorumGuard
 {
@@ -16,10 +16,13 @@ internal static class QuorumGuard
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(5);
 
-    // The lock outlives a stopped holder by this lease, so that the next holder no longer counts the stopped node's votes.
+    // Downed nodes take turns to stop by acquiring a lock. A stopping node lets its lease expire instead of releasing the lock,
+    // so that the next holder no longer counts the stopped node's votes.
     private static readonly LockOptions Turn = new() { Lease = TimeSpan.FromSeconds(3) };
 
-    /// <summary>Waits until stopping the node does not end a quorum, the delay has passed, or the token is cancelled.</summary>
+    /// <summary>
+    /// Waits until the node can stop without causing a loss of quorum, the maximum delay has passed, or the token is cancelled.
+    /// </summary>
     public static async Task WaitUntilNodeMayStopAsync(FirecloudNode node, TimeSpan maxDelay, CancellationToken hostStopping)
     {
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(hostStopping);
@@ -34,7 +37,7 @@ internal static class QuorumGuard
             }
             catch (Exception e) when (e is FirecloudException or AskTimeoutException or OperationCanceledException)
             {
-                // The next attempt detects a lost quorum.
+                // Ignore the error. If the quorum has been lost, the next attempt detects that.
             }
             if (attempt == 0)
             {
@@ -57,7 +60,8 @@ internal static class QuorumGuard
             return true;
         if (votes.UsableOthers < quorum)
             return false;
-        // Nodes that were downed together would each rely on the other's votes, so only the holder of the lock decides.
+        // Decide under a lock. Otherwise, two nodes that were downed together could both stop, each counting on the other's votes
+        // to keep the quorum.
         if (await client.TryLockAsync(LockName, Turn, cancellationToken).ConfigureAwait(false) is not { } turn)
             return false;
         var mayStop = false;

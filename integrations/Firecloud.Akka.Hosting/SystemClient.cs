@@ -53,7 +53,9 @@ public sealed class SystemClient : IExtension
 
     internal static SystemClient Get(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
 
-    /// <summary>Returns the longest time for which an embedded node outlives an application that was downed.</summary>
+    /// <summary>
+    /// Returns the maximum time that an embedded node keeps running after Akka.Cluster has downed its application.
+    /// </summary>
     internal static TimeSpan ReadMaxDownedDelay(ActorSystem system) =>
         TimeSpan.FromMilliseconds(CreateReader(system).ReadMilliseconds("max-downed-delay", 0, 86_400_000));
 

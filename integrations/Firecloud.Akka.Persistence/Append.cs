@@ -3,9 +3,9 @@ using Firecloud.Client;
 
 namespace Firecloud.Persistence;
 
-/// <summary>One or more Akka atomic writes of an entity, which are checked and committed together.</summary>
-/// <param name="PersistenceId">The entity.</param>
-/// <param name="Expected">The highest stored sequence number that the writer knows.</param>
+/// <summary>One or more Akka atomic writes for a single entity, which are committed to the journal together.</summary>
+/// <param name="PersistenceId">The entity's persistence ID.</param>
+/// <param name="Expected">The highest sequence number that the writer expects to find in the journal.</param>
 /// <param name="Events">The events, in order.</param>
 /// <param name="Size">The size of the writes.</param>
 internal sealed record Append(string PersistenceId, long Expected, List<EventRecord> Events, WriteSize Size)
@@ -18,13 +18,13 @@ internal sealed record Append(string PersistenceId, long Expected, List<EventRec
 /// <summary>Upper bounds for the keys and bytes that a set of events adds to a transaction.</summary>
 /// <param name="Keys">The number of keys.</param>
 /// <param name="Bytes">The size of all writes.</param>
-/// <param name="IndexBytes">The size of the largest index entry.</param>
+/// <param name="IndexBytes">The size of the largest tag index entry.</param>
 internal readonly record struct WriteSize(int Keys, long Bytes, long IndexBytes)
 {
-    // A larger transaction would save little, and would hold its locks for longer.
+    // The maximum number of keys per group commit. A larger transaction would gain little and hold its locks for longer.
     private const int MaxGroupKeys = 2048;
 
-    // These values cover the number at the end of a key, and the encoding of a commit.
+    // Size allowances, in bytes, for each key's numeric suffix and for the encoding of the transaction's commit.
     private const int KeyOverhead = 64;
     private const int CommitOverhead = 1024;
 

@@ -5,15 +5,15 @@ using Firecloud.Client;
 namespace Firecloud.Persistence;
 
 /// <summary>
-/// Notifies live queries when a key with a prefix may have changed. All subscribers share one watch, because a node limits the
-/// number of watches. This class is thread-safe.
+/// Notifies live queries when a key under the given prefix may have changed. All subscribers share one watch, because a node
+/// limits the number of watches. This class is thread-safe.
 /// </summary>
 internal sealed class ChangeNotifier(IFirecloudClient client, string prefix, TimeSpan refreshInterval, ILoggingAdapter log)
 {
     private readonly Dictionary<StoreKey, HashSet<Subscription>> _subscriptions = [];
     private CancellationTokenSource? _stopWatch;
 
-    /// <summary>Subscribes to a key until the result is disposed or the token is canceled.</summary>
+    /// <summary>Subscribes to changes of a key until the subscription is disposed or the token is canceled.</summary>
     public Subscription Subscribe(StoreKey key, CancellationToken stop)
     {
         var subscription = new Subscription(refreshInterval, stop);
@@ -89,7 +89,7 @@ internal sealed class ChangeNotifier(IFirecloudClient client, string prefix, Tim
 
         public void Notify() => _signal.Writer.TryWrite(true);
 
-        /// <summary>Waits for a change since the previous call, but at most for the refresh interval.</summary>
+        /// <summary>Waits until the key has changed since the previous call, or until the refresh interval has elapsed.</summary>
         public async Task WaitAsync()
         {
             using var timer = new Timer(_ => Notify(), null, refreshInterval, Timeout.InfiniteTimeSpan);

@@ -7,16 +7,21 @@ namespace Firecloud.Persistence;
 
 /// <summary>Reads and changes the serialized snapshots of one persistence ID. See docs/internals/akka-persistence.md.</summary>
 /// <param name="client">The client.</param>
-/// <param name="guardKey">The key of the guard, which is also the prefix of the other keys.</param>
+/// <param name="guardKey">
+/// The key of the guard record, which every change checks and updates. It is also the prefix of the entity's other snapshot keys.
+/// </param>
 /// <param name="cancellationToken">A token that cancels the operations.</param>
 internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, CancellationToken cancellationToken)
 {
-    // Limits the bytes in flight. A transaction also reads the values that it deletes.
+    // The maximum number of snapshot chunks to read or delete per request, which limits the bytes in flight. Deletes count
+    // because a transaction reads the values that it deletes.
     private const int ChunksPerStep = 4;
 
     private readonly string _roots = $"{guardKey}root/";
 
-    /// <summary>Gets the <see cref="Guard.RootChanges"/> at which <see cref="LoadAsync"/> has selected its result.</summary>
+    /// <summary>
+    /// Gets the value that <see cref="Guard.RootChanges"/> had when <see cref="LoadAsync"/> selected a snapshot.
+    /// </summary>
     public long LoadedRootChanges { get; private set; }
 
     public async Task SaveAsync(long sequenceNr, DateTime timestamp, ReadOnlyMemory<byte> data, int valueBytes)
@@ -94,8 +99,8 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
     }
 
     /// <summary>
-    /// Deletes the chunks that no snapshot refers to, which aborts a save that is still writing them. Returns the new guard
-    /// value.
+    /// Deletes the chunks that no snapshot refers to, and returns the updated guard record. A concurrent save that is still
+    /// writing those chunks is aborted.
     /// </summary>
     public async Task<Guard> SweepAsync()
     {
@@ -148,7 +153,8 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
         return true;
     }
 
-    // Every change goes through this method, so an unchanged guard proves that all keys read after it are unchanged too.
+    // Commits the operations and updates the guard record, or returns null if that record is not the expected one. All changes
+    // use this method, so an unchanged guard record proves that the entity's other snapshot keys are unchanged too.
     private async Task<Guard?> TryCommitAsync(Guard expected, Guard next, params IEnumerable<TxnOperation> operations)
     {
         next = next with { Revision = expected.Revision + 1 };
@@ -174,13 +180,18 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
 
     private StoreKey ChunkKey(long id, int index) => $"{guardKey}chunk/{id}/{index}";
 
-    /// <summary>The chunks of one snapshot. The ID is the guard's revision before the first chunk was written.</summary>
+    /// <summary>
+    /// Identifies the data chunks of one snapshot. The ID is the revision that the entity's guard record had before the first
+    /// chunk was written.
+    /// </summary>
     internal readonly record struct Chunks(long Id, int Count);
 
-    /// <summary>The value that orders all changes to the snapshots of a persistence ID.</summary>
-    /// <param name="Revision">The number of transactions.</param>
-    /// <param name="RootChanges">The number of transactions that have put or deleted a root.</param>
-    /// <param name="Loose">The chunks that no root refers to.</param>
+    /// <summary>
+    /// A per-entity record that every snapshot transaction checks and updates, so that concurrent changes conflict.
+    /// </summary>
+    /// <param name="Revision">The number of transactions committed on the entity's snapshots.</param>
+    /// <param name="RootChanges">The number of transactions that have written or deleted a snapshot's root record.</param>
+    /// <param name="Loose">The data chunks that no snapshot refers to.</param>
     internal sealed record Guard(long Revision, long RootChanges, Chunks Loose)
     {
         public static readonly Guard Initial = new(0, 0, default);
@@ -194,7 +205,10 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
         public string Encode() => $"{Revision} {RootChanges} {Loose.Id} {Loose.Count}";
     }
 
-    /// <summary>The value that makes a snapshot visible. It holds the start of the data, and the chunks hold the rest.</summary>
+    /// <summary>
+    /// A snapshot's root record, which is written last and makes the snapshot visible. It holds the start of the data and refers
+    /// to the chunks that hold the rest.
+    /// </summary>
     private sealed record Root(DateTime Timestamp, Chunks Chunks, ReadOnlyMemory<byte> Inline)
     {
         public const int HeaderBytes = 20;

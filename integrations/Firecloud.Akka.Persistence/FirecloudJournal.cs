@@ -14,7 +14,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
 {
     private const int ReplayWindowBytes = 4 << 20;
 
-    // Akka does not pass the recovering actor to ReplayMessagesAsync.
+    // Carries the recovering actor to ReplayMessagesAsync, because Akka does not pass it as an argument.
     private static readonly AsyncLocal<IActorRef?> ReplayTarget = new();
 
     private readonly ExtendedActorSystem _system = (ExtendedActorSystem)Context.System;
@@ -25,12 +25,13 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
     private readonly JournalWriter _writer;
     private readonly EntityQueues _queues = new();
 
-    // The sequence number that each actor incarnation has recovered or stored last. It cannot be derived from the next write,
+    // The last sequence number that each actor incarnation has recovered or stored. It cannot be derived from the next write,
     // because a rejected or failed event also uses up a sequence number.
     private readonly ConcurrentDictionary<(string PersistenceId, string WriterGuid), long> _expected = [];
     private readonly Dictionary<IActorRef, List<(string PersistenceId, string WriterGuid)>> _incarnations = [];
 
-    // The entities that have recovered from a snapshot that was taken after a rejected event, and have not written since.
+    // The entities that recovered from a snapshot with a higher sequence number than their last stored event, which happens after
+    // a rejected event. An entity's next write removes its entry.
     private readonly ConcurrentDictionary<string, (long Snapshot, long Highest)> _snapshotGaps = [];
 
     public FirecloudJournal(Config config)
@@ -95,7 +96,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             await RequireNotDeletedAsync(persistenceId, next);
     }
 
-    // The default check reports the state of the circuit breaker, which is disabled.
+    // Overridden because Akka's default health check only reports the circuit breaker's state, and the breaker is disabled.
     public override Task<PersistenceHealthCheckResult> CheckHealthAsync(CancellationToken cancellationToken = default) =>
         PersistenceHealth.CheckAsync(_client, _settings.Keys, cancellationToken);
 
@@ -168,7 +169,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         }
     }
 
-    // Stores the writes of one incarnation, and returns false if any is rejected.
+    // Stores the writes of one actor incarnation, and returns false if any is rejected.
     private async Task<bool> WriteAsync(
         IGrouping<(string PersistenceId, string WriterGuid), (int Index, AtomicWrite Write)> writes,
         Exception?[] rejections,
@@ -210,8 +211,9 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         return areStored;
     }
 
-    // With a snapshot store other than Firecloud's, the journal cannot verify that a persistent actor has loaded its latest
-    // snapshot. Readers that are not persistent actors recover no state, and Akka requires their replays to skip deleted events.
+    // Throws if a persistent actor would skip deleted events, unless skip-deleted-events is on. With a third-party snapshot
+    // store, the journal cannot verify that the actor has loaded its latest snapshot. Other readers are exempt, because they
+    // recover no state and Akka requires their replays to skip deleted events.
     private void RequireMaySkip(ActorRefWithCell? target, string persistenceId, long first, long last)
     {
         if (!_skipsDeletedEvents && typeof(Eventsourced).IsAssignableFrom(target?.Underlying.Props.Type))
@@ -222,7 +224,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             );
     }
 
-    // A missing event was either rejected, which is harmless, or deleted since the replay began.
+    // Throws if an event that is missing from a replay was deleted during the recovery. Otherwise, the event was rejected and
+    // never stored, which is harmless.
     private async Task RequireNotDeletedAsync(string persistenceId, long sequenceNr)
     {
         if ((await _store.ReadHeadAsync(persistenceId, CancellationToken.None)).DeletedTo >= sequenceNr)

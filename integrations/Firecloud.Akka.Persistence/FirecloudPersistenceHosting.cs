@@ -10,12 +10,12 @@ namespace Firecloud.Hosting;
 public sealed class FirecloudPersistenceOptions
 {
     /// <summary>
-    /// Gets the start of every key, or null for the HOCON setting, whose default is <c>akka/</c>. Applications that share a
-    /// Firecloud cluster need different prefixes.
+    /// Gets the prefix of all persistence keys, or null to use the HOCON setting, whose default is <c>akka/</c>. Applications
+    /// that share a Firecloud cluster need different prefixes.
     /// </summary>
     public string? KeyPrefix { get; init; }
 
-    /// <summary>Gets a value indicating whether actors that name no plugin use Firecloud. The default is true.</summary>
+    /// <summary>Gets a value indicating whether Firecloud is the default persistence plugin. The default is true.</summary>
     public bool IsDefaultPlugin { get; init; } = true;
 }
 
@@ -50,7 +50,8 @@ public static class FirecloudPersistenceHosting
             .WithJournal(new Journal(options.IsDefaultPlugin), journalBuilder)
             .AddHocon(hocon.ToString(), HoconAddMode.Prepend)
             .AddHocon(FirecloudPersistence.DefaultConfiguration, HoconAddMode.Append)
-            // Akka creates a plugin on first use, and reports a missing connection only as a recovery timeout.
+            // Create the client at startup to report missing connection settings early. Akka creates plugins on first use, and
+            // would report the error only as a recovery timeout.
             .AddStartup((system, _) => system.Firecloud());
     }
 

@@ -13,8 +13,8 @@ using Firecloud.Hosting;
 namespace Firecloud.Persistence;
 
 /// <summary>
-/// Queries the events of the journal. While Firecloud is unavailable, a live query waits, and a current query fails after the
-/// journal's retry timeout.
+/// Queries the events of the journal. While Firecloud is unavailable, live queries wait, whereas the <c>Current*</c> queries fail
+/// after the journal's retry timeout.
 /// </summary>
 /// <example><code>system.ReadJournalFor&lt;FirecloudReadJournal&gt;(FirecloudReadJournal.Identifier)</code></example>
 public sealed class FirecloudReadJournal
@@ -67,7 +67,7 @@ public sealed class FirecloudReadJournal
         );
 
     /// <summary>Returns the stored events of an entity in order. The offset of an event is its sequence number.</summary>
-    /// <param name="persistenceId">The entity.</param>
+    /// <param name="persistenceId">The entity's persistence ID.</param>
     /// <param name="fromSequenceNr">The lowest sequence number to return.</param>
     /// <param name="toSequenceNr">The highest sequence number to return.</param>
     public Source<EventEnvelope, NotUsed> CurrentEventsByPersistenceId(
@@ -84,8 +84,8 @@ public sealed class FirecloudReadJournal
     /// <summary>Returns the stored events that have a tag, in commit order.</summary>
     /// <param name="tag">The tag.</param>
     /// <param name="offset">
-    /// The offset of the last processed event of this tag, or <see cref="Offset.NoOffset"/> to start at the beginning. The stream
-    /// fails if the tag has not reached the offset.
+    /// The offset of the last processed event with this tag, or <see cref="Offset.NoOffset"/> to start at the beginning. The
+    /// stream fails if the offset is greater than the tag's latest offset.
     /// </param>
     public Source<EventEnvelope, NotUsed> CurrentEventsByTag(string tag, Offset? offset = null) =>
         QueryTag(tag, offset, isLive: false);

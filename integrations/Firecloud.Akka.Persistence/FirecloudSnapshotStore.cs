@@ -12,10 +12,10 @@ namespace Firecloud.Persistence;
 /// <summary>The snapshot store plugin. See docs/internals/akka-persistence.md.</summary>
 internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
 {
-    // Larger values would delay the requests of other entities.
+    // Snapshots are split into values of at most this size, because larger values would delay other entities' requests.
     private const int MaxValueBytes = 512 << 10;
 
-    // Akka does not pass the recovering actor to LoadAsync.
+    // Carries the recovering actor to LoadAsync, because Akka does not pass it as an argument.
     private static readonly AsyncLocal<IActorRef?> LoadTarget = new();
 
     private readonly ActorSystem _system = Context.System;

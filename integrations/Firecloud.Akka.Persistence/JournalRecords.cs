@@ -29,7 +29,7 @@ internal sealed record Head(string PersistenceId, long Highest, long DeletedTo)
         });
 }
 
-/// <summary>The position of an event in a tag's index. An index entry is a list of pointers.</summary>
+/// <summary>A reference from a tag's index to a stored event. Each index entry holds a list of these pointers.</summary>
 internal readonly record struct EventPointer(long Offset, string PersistenceId, long SequenceNr)
 {
     public static List<EventPointer> Decode(Entry entry)
@@ -53,7 +53,10 @@ internal readonly record struct EventPointer(long Offset, string PersistenceId, 
         });
 }
 
-/// <summary>A serialized event. Its value consists of the body and, for each tag, the number of its index entry.</summary>
+/// <summary>
+/// A serialized event. The stored value is the body followed by one number per tag, which identifies the tag index entry that
+/// points to the event.
+/// </summary>
 internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
 {
     public int Length => Body.Length + (Tags.Length * sizeof(long));
@@ -125,10 +128,12 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
     }
 }
 
-/// <summary>The parts of the format that the journal's records and snapshots share.</summary>
+/// <summary>The encoding helpers that journal records and snapshots share.</summary>
 internal static class RecordFormat
 {
-    /// <summary>An upper bound for the size of a head or a pointer without its escaped persistence ID, in bytes.</summary>
+    /// <summary>
+    /// The maximum encoded size of a <c>Head</c> or an <c>EventPointer</c> in bytes, excluding its escaped persistence ID.
+    /// </summary>
     public const int MaxOverhead = 24;
 
     private const byte Version = 1;

@@ -25,15 +25,18 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         ScanAsync(KeyRange.Prefix(_keys.Heads), long.MaxValue).Select(pair => Head.Decode(pair.Value).PersistenceId);
 
     /// <summary>
-    /// Reads the events within two inclusive bounds. A range is not a snapshot, so the upper bound must not exceed a head that
-    /// was read before.
+    /// Reads an entity's events between two sequence numbers, inclusive. A range read is not atomic, so the upper bound must not
+    /// exceed the highest sequence number that the caller has already read from the entity's head record.
     /// </summary>
     public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ReadEventsAsync(string id, long first, long last, long max) =>
         first > last || max <= 0
             ? AsyncEnumerable.Empty<KeyValuePair<StoreKey, Entry>>()
             : ScanAsync(PersistenceKeys.Between(_keys.Events(id), first, last), max);
 
-    /// <summary>Reads the events of a tag that follow an offset, up to a value of the counter that was read before.</summary>
+    /// <summary>
+    /// Reads the events with a tag whose offsets are greater than <paramref name="after"/> and at most
+    /// <paramref name="counter"/>, which is a previously read value of the tag's offset counter.
+    /// </summary>
     public async IAsyncEnumerable<(EventPointer Pointer, Entry Entry)> ReadTaggedAsync(
         string tag,
         long after,
@@ -58,7 +61,7 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         }
     }
 
-    /// <summary>Excludes events from replays, and returns the highest sequence number that is excluded.</summary>
+    /// <summary>Marks events as deleted so that replays skip them, and returns the highest deleted sequence number.</summary>
     public Task<long> MarkDeletedAsync(string persistenceId, long toSequenceNr, CancellationToken stop)
     {
         return settings.RetryAsync(() => client.TransactAsync(MarkAsync, stop), stop);
@@ -73,7 +76,10 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         }
     }
 
-    /// <summary>Removes marked events and their pointers, including those that an interrupted deletion has left.</summary>
+    /// <summary>
+    /// Removes the events that are marked as deleted, and their tag index pointers, including any that an interrupted deletion
+    /// left behind.
+    /// </summary>
     public async Task RemoveAsync(string persistenceId, long deletedTo, CancellationToken stop)
     {
         var batches = ReadEventsAsync(persistenceId, 1, deletedTo, long.MaxValue)
@@ -81,7 +87,7 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
             .Chunk(BatchSize);
         await foreach (var events in batches.WithCancellation(stop))
         {
-            // The pointers are removed first, because only the events show where they are.
+            // Remove the tag index pointers before the events, because the events are needed to locate the pointers.
             foreach (var keys in events.SelectMany(each => each.IndexKeys).Distinct().Chunk(BatchSize))
                 await Task.WhenAll(keys.Select(key => settings.RetryAsync(() => client.UpdateAsync(key, Prune, stop), stop)));
             await settings.RetryAsync(() => client.DeleteManyAsync(events.Select(each => each.Key), stop), stop);

@@ -3,7 +3,7 @@ using Firecloud.Client;
 
 namespace Firecloud.Persistence;
 
-/// <summary>Commits the appends of different entities in shared transactions. This class is thread-safe.</summary>
+/// <summary>Batches the appends of different entities into group commits. This class is thread-safe.</summary>
 internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings settings)
 {
     private const int MinGroupToLinger = 16;
@@ -46,13 +46,14 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
                 + "actor, so that it recovers the stored history."
         );
 
-        // Returns null if the events are stored. The condition makes it safe to repeat an attempt whose outcome is unknown.
+        // Returns null if the events are stored, or the entity's head record on a conflict. The write is conditional on the
+        // expected sequence number, so it is safe to retry after an unknown outcome.
         async Task<Head?> AttemptAsync()
         {
             try
             {
                 // After a recent failure, check that the append's keys are readable before it joins a group commit. Otherwise,
-                // one unavailable cell would keep failing groups that also contain entities of healthy cells.
+                // one unavailable cell (replica group) would keep failing commits that also contain appends to healthy cells.
                 if (Volatile.Read(ref _failedAt) is not 0 and var failedAt && Stopwatch.GetElapsedTime(failedAt) < ProbePeriod)
                 {
                     var keys = append.Tags.Select(_keys.TagCounter).Append(_keys.Head(append.PersistenceId));
@@ -150,7 +151,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
         catch (Exception e) when (PersistenceSettings.IsTransient(e))
         {
-            // Also fail the queued appends so that they retry, because each further group could take a whole timeout to fail.
+            // Also fail the queued appends so that they retry. Otherwise, each remaining group commit could wait for a full
+            // timeout in turn.
             var refusal =
                 e as FirecloudRefusedException
                 ?? new(RefusalReason.Unavailable, "Firecloud did not respond to an earlier write. Nothing was written.", e);
@@ -173,7 +175,7 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
     }
 
-    // Writes the appends whose condition holds, and returns the previous head of each entity.
+    // Writes each append whose expected sequence number matches the journal, and returns each entity's previous head record.
     private async Task<Head[]> WriteAsync(ITransaction transaction, List<Append> appends)
     {
         string[] tags = [.. appends.SelectMany(append => append.Tags).Distinct()];

@@ -3,7 +3,7 @@ using Firecloud.Client;
 
 namespace Firecloud.Persistence;
 
-/// <summary>The health check of the plugins, which reads one key.</summary>
+/// <summary>The health check for the persistence plugins. It verifies that a key can be read.</summary>
 internal static class PersistenceHealth
 {
     public static async Task<PersistenceHealthCheckResult> CheckAsync(

@@ -20,17 +20,19 @@ internal sealed class PersistenceKeys(string prefix)
 
     public string TagCounters { get; } = $"{prefix}tag/";
 
-    /// <summary>Appends a non-negative number to a prefix, so that the order of the keys is that of the numbers.</summary>
+    /// <summary>Appends a zero-padded, non-negative number to a prefix, so that the keys sort in numeric order.</summary>
     public static string At(string prefix, long number) => string.Create(CultureInfo.InvariantCulture, $"{prefix}{number:D19}");
 
     /// <summary>Returns the number at the end of a key.</summary>
     public static long GetNumber(StoreKey key) => long.Parse(key.Bytes.AsSpan(^NumberLength), CultureInfo.InvariantCulture);
 
-    /// <summary>Returns the keys in which the prefix is followed by a number within two inclusive bounds.</summary>
+    /// <summary>Returns the range of keys that consist of the prefix and a number between the two bounds, inclusive.</summary>
     public static KeyRange Between(string prefix, long first, long last) =>
         KeyRange.Between(At(prefix, first), $"{At(prefix, last)}~");
 
-    /// <summary>Converts any string to ASCII without braces. UTF-8 would not preserve unpaired surrogates.</summary>
+    /// <summary>
+    /// Escapes a string as ASCII text that contains no braces. UTF-8 is not used because it would lose unpaired surrogates.
+    /// </summary>
     public static string Escape(string text) =>
         text.AsSpan().ContainsAnyExcept(Unescaped)
             ? string.Concat(text.Select(c => Unescaped.Contains(c) ? $"{c}" : $"%{(int)c:X4}"))
@@ -51,7 +53,8 @@ internal sealed class PersistenceKeys(string prefix)
 
     public string SnapshotGuard(string persistenceId) => $"{prefix}snapshot/{GetName(persistenceId)}/";
 
-    // The braces ensure that no name is a prefix of another. They also form a hash tag, which keeps an entity in one cell.
+    // Encloses the name in braces, so that no name is a prefix of another. The braces also form a Redis-style hash tag, which
+    // keeps all of an entity's keys in one cell (replica group).
     private static string GetName(string text)
     {
         var name = Escape(text);

@@ -22,7 +22,7 @@ internal sealed class PersistenceSettings(Config config)
             );
     }
 
-    /// <summary>Returns true if a request can succeed later without the action of an operator.</summary>
+    /// <summary>Returns true if the failed request can succeed on a retry without operator intervention.</summary>
     public static bool IsTransient(Exception exception) =>
         exception
             is FirecloudOutcomeUnknownException

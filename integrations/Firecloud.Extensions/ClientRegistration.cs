@@ -36,7 +36,7 @@ internal static class ClientRegistration
 
     private static void AddServices(IServiceCollection services, string? name)
     {
-        // The container disposes the result of a factory, so an instance that the application owns is registered as an instance.
+        // Register an application-owned client as an instance, because the container would dispose one that a factory returns.
         var existing = Find<FirecloudClient>(services, name);
         if (
             (name is null ? existing?.ImplementationInstance : existing?.KeyedImplementationInstance) is IFirecloudClient instance

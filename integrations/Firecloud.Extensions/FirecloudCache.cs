@@ -18,7 +18,8 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     private const byte RemovedTag = 2;
     private const int TimestampSize = 8;
 
-    // A removal marker must outlive the factory calls that were running when the entry was removed.
+    // A removal marker must outlive any HybridCache value factory that was running when the entry was removed, so that the
+    // factory's stale result is not stored.
     private static readonly Expiry MarkerExpiry = Expiry.After(TimeSpan.FromMinutes(5));
 
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>

@@ -95,13 +95,14 @@ internal sealed class FirecloudConfigurationSource(
             }
         }
 
-        // A hash is a section that has one setting for each field.
+        // A Redis-style hash maps to a configuration section with one setting per field.
         private static (string, string)[] ToSettings(string name, Entry entry) =>
             entry.Type == EntryType.Hash
                 ? [.. entry.GetFields().Select(f => (name.Length == 0 ? f.Key.Text : $"{name}:{f.Key.Text}", f.Value.Text))]
                 : [(name, entry.ToString())];
 
-        // Reads the elements that an event has omitted. Like the watch, the read must outlast the loss of a quorum.
+        // Reads a collection whose elements were omitted from a watch event. Refused reads are retried indefinitely, so that
+        // reloading resumes after a loss of quorum.
         private async Task<(string, string)[]> ReadSettingsAsync(string name, StoreKey key, CancellationToken stop)
         {
             while (true)

@@ -6,8 +6,8 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace Firecloud.Extensions;
 
 /// <summary>
-/// A health check that verifies that a key can be read from a quorum of every cell. It also reports stalled watches, both of the
-/// client and of Firecloud configuration sources.
+/// A health check that performs a quorum read in every cell (replica group). It also reports stalled watches, both in the client
+/// and in Firecloud configuration sources.
 /// </summary>
 internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {

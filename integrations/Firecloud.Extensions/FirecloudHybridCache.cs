@@ -7,14 +7,15 @@ using Microsoft.Extensions.Options;
 namespace Firecloud.Extensions;
 
 /// <summary>
-/// Runs the standard <see cref="HybridCache"/> on <see cref="HybridCacheStorage"/>, and applies the changes of other instances.
+/// Wraps the standard <see cref="HybridCache"/>, backed by <see cref="HybridCacheStorage"/>, and invalidates local copies when
+/// other application instances change entries.
 /// </summary>
 internal sealed class FirecloudHybridCache : HybridCache
 {
-    // The standard implementation never forgets a removed tag, so it is replaced after this number of tag notifications.
+    // The inner HybridCache keeps every removed tag in memory forever, so it is recreated after this many tag notifications.
     private const int MaxTagNotifications = 10_000;
 
-    // The standard implementation is an internal class, so it can be created only through its service descriptor.
+    // Microsoft's HybridCache implementation is internal, so it can be created only through its service descriptor.
     private static readonly ServiceDescriptor Standard = new DescriptorList()
         .AddHybridCache()
         .Services.Single(descriptor => descriptor.ServiceType == typeof(HybridCache));
@@ -42,7 +43,8 @@ internal sealed class FirecloudHybridCache : HybridCache
     {
         var current = _current;
         tags = tags?.ToArray(); // Copy the tags, because the factory may start after this caller has cancelled.
-        // A conditional write needs the version of the key, even if HybridCache does not read the value.
+        // The factory's result is written conditionally, so the key's version must be read even if distributed cache reads are
+        // disabled.
         var disabled = (options?.Flags ?? _defaultFlags) & HybridCacheEntryFlags.DisableDistributedCache;
         var readVersion = disabled == HybridCacheEntryFlags.DisableDistributedCacheRead;
         return current.Cache.GetOrCreateAsync(
@@ -79,7 +81,7 @@ internal sealed class FirecloudHybridCache : HybridCache
     public override ValueTask RemoveByTagAsync(string tag, CancellationToken cancellationToken = default) =>
         _current.RemoveByTagAsync(tag, cancellationToken);
 
-    /// <summary>Invalidates the local copies that a change of a key in the distributed cache affects.</summary>
+    /// <summary>Invalidates the affected local copies after a key has changed in the distributed cache.</summary>
     public void Invalidate(string key)
     {
         if (key.StartsWith(HybridCacheStorage.TagKeyPrefix, StringComparison.Ordinal))
@@ -97,8 +99,8 @@ internal sealed class FirecloudHybridCache : HybridCache
     }
 
     /// <summary>
-    /// Discards all local state. This requires a new instance of the standard implementation, because an instance reads the
-    /// removal time of each tag only once.
+    /// Discards all local state by recreating the inner HybridCache. An existing instance cannot be reused, because it reads each
+    /// tag's removal time only once.
     /// </summary>
     public void Reset() => Interlocked.Exchange(ref _current, new Generation(_services, _distributed)).Storage.Retire();
 
@@ -114,10 +116,10 @@ internal sealed class FirecloudHybridCache : HybridCache
         return await factory(state, token).ConfigureAwait(false);
     }
 
-    // Replaces ServiceCollection, whose name is ambiguous because of an old transitive version of its former assembly.
+    // A substitute for ServiceCollection. That type name is ambiguous here, because an old transitive dependency also defines it.
     private sealed class DescriptorList : List<ServiceDescriptor>, IServiceCollection;
 
-    // An instance of the standard implementation, and the service provider that substitutes its two caches.
+    // Holds one inner HybridCache, and acts as the service provider that supplies its in-memory and distributed caches.
     private sealed class Generation : IServiceProvider
     {
         private readonly IServiceProvider _services;

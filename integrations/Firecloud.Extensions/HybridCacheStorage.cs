@@ -28,8 +28,8 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     private readonly MemoryCache _memory = new(memoryOptions);
     private readonly Lock _lock = new();
 
-    // The sequence number of the last invalidation per hash bucket of keys, including the keys of tags. A collision only prevents
-    // a fill from storing its value.
+    // The sequence number of the latest invalidation, indexed by the hash of the cache key or tag key. A hash collision is
+    // harmless, because it only prevents a value from being cached.
     private readonly long[] _lastInvalidations = new long[16384];
     private long _sequence;
     private volatile bool _isRetired;
@@ -39,11 +39,14 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     private Task _wildcardDelivered = Task.CompletedTask;
 
     /// <summary>
-    /// Gets a token that suppresses the write to which it is passed. HybridCache has no other way to remove a tag only locally.
+    /// Gets a sentinel token that makes this class skip the distributed cache write. HybridCache has no other way to remove a tag
+    /// only locally.
     /// </summary>
     public static CancellationToken LocalOnly => LocalOnlySource.Token;
 
-    /// <summary>Evicts the local copy of a key, and prevents the fills in flight for that key or tag from writing.</summary>
+    /// <summary>
+    /// Evicts the local copy of a key, and prevents in-flight cache fills for that key or tag from storing their values.
+    /// </summary>
     public void Invalidate(string key)
     {
         lock (_lock)
@@ -53,23 +56,28 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
         }
     }
 
-    /// <summary>Prevents all fills from writing, because this instance will receive no further invalidations.</summary>
+    /// <summary>Stops all cache fills from storing values, because this instance will receive no more invalidations.</summary>
     public void Retire() => _isRetired = true;
 
     /// <summary>
-    /// Prepares the fill of the calling flow for the call of its factory, and begins a fill if HybridCache has skipped the read.
-    /// This method must not be async, because the caller would then not see the new value of the AsyncLocal.
+    /// Records the entry's tags in the current cache fill before the value factory runs. Begins a new fill if HybridCache skipped
+    /// the distributed read. This method must not be async, because the caller would then not see the new value of the
+    /// AsyncLocal.
     /// </summary>
-    /// <returns>The read of the version if <paramref name="readVersion"/> is set, and otherwise a completed task.</returns>
+    /// <returns>
+    /// A task that reads the key's version if <paramref name="readVersion"/> is true; otherwise, a completed task.
+    /// </returns>
     public Task BeginFactory(string key, IEnumerable<string>? tags, bool readVersion, CancellationToken token)
     {
-        // A fill that already has its tags belongs to an enclosing factory.
+        // If the current cache fill already has tags, this call is nested in another value factory and needs its own fill.
         var fill = FindFill(key) is { TagKeys: null } current ? current : BeginFill(key);
         fill.TagKeys = [WildcardTagKey, .. (tags ?? []).Select(tag => TagKeyPrefix + tag)];
         return readVersion ? ReadAsync(fill, token) : Task.CompletedTask;
     }
 
-    /// <summary>Makes the writes of the calling flow unconditional, even if the caller is the factory of a fill.</summary>
+    /// <summary>
+    /// Makes cache writes in the current async flow unconditional, even when called from inside a value factory.
+    /// </summary>
     public void BeginOverwrite(string key)
     {
         CurrentFill.Value = null;
@@ -166,12 +174,15 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
 
     private sealed record Fill(HybridCacheStorage Owner, string Key, long StartSequence)
     {
-        /// <summary>Gets or sets the version that was read. After a failed read, the fill can only create a new key.</summary>
+        /// <summary>
+        /// Gets or sets the key's version as read from the distributed cache. If the read failed, the version stays None, so the
+        /// value is written only if the key does not exist.
+        /// </summary>
         public EntryVersion Version { get; set; } = EntryVersion.None;
 
         /// <summary>
-        /// Gets or sets the keys of the entry's tags, which are null until the factory is called. HybridCache itself checks the
-        /// tags of a value that it has read, but treats the result of a factory as newer than every tag removal that it knows.
+        /// Gets or sets the entry's tag keys, or null until the value factory is called. They are used to detect a tag removal
+        /// while the factory runs, because HybridCache checks tags only for values that it reads from a cache.
         /// </summary>
         public string[]? TagKeys { get; set; }
     }

@@ -56,8 +56,8 @@ public sealed class FirecloudTestClock : TimeProvider
         return timer;
     }
 
-    // A system timer that is set again whenever the clock advances. The clock's lock protects the fields, and the clock's set of
-    // timers contains exactly the timers that are scheduled.
+    // Wraps a system timer and reschedules it whenever the test clock advances. The clock's lock protects the fields. A timer is
+    // in the clock's timer set only while it is scheduled.
     private sealed class ClockTimer : ITimer
     {
         private static readonly TimeSpan Never = Timeout.InfiniteTimeSpan;

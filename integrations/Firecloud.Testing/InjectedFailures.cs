@@ -13,8 +13,8 @@ internal sealed class InjectedFailures
     // and to several nodes, and every attempt must be treated alike.
     private readonly Dictionary<RequestId, bool> _unknownWrites = [];
 
-    // The keys that record the outcomes of commits that must appear unknown. Nodes may read them, but the committing client may
-    // not.
+    // The keys that store the outcomes of transactions with an injected unknown outcome. The committing client is blocked from
+    // reading them, so that it cannot resolve the outcome. Nodes can still read them.
     private readonly HashSet<(ulong Client, Key Slot)> _hiddenSlots = [];
     private ulong _localRequests;
     private long _remainingWrites;
@@ -67,7 +67,7 @@ internal sealed class InjectedFailures
         }
     }
 
-    /// <summary>Returns an ID for a request of a Redis client, which has none before it reaches the gateway.</summary>
+    /// <summary>Creates an ID for a Redis client's request, which is intercepted before the node has assigned it one.</summary>
     public RequestId CreateLocalId() => new(0, Interlocked.Increment(ref _localRequests));
 
     /// <summary>Returns true if the client must not receive the result of an executed request.</summary>
@@ -82,7 +82,7 @@ internal sealed class InjectedFailures
         }
     }
 
-    // A transaction counts as one write, which is its commit.
+    // Only a transaction's commit counts as a write, so that each transaction consumes one injected failure.
     private static bool CountsAsWrite(Key key, Operation operation) =>
         operation is { IsRead: false, Step: null }
         && !PageKeys.Contains(key.Span)

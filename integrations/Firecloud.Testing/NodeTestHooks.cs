@@ -7,7 +7,9 @@ using Firecloud.Storage;
 
 namespace Firecloud.Testing;
 
-/// <summary>Connects one node to the test's clock and failures, and keeps the node's data while the node is stopped.</summary>
+/// <summary>
+/// Connects one node to the test clock and the injected failures, and keeps the node's data while it is stopped.
+/// </summary>
 /// <param name="failures">The injected failures, which all nodes of the cluster share.</param>
 /// <param name="nodeCount">The number of nodes in the cluster, each of which has one vote.</param>
 internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : INodeTestHooks
@@ -52,7 +54,7 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
 
     public PendingRequest? FilterLocalRequest(PendingRequest request)
     {
-        // The node's background work, whose principals have names in parentheses, must not consume the injected failures.
+        // Do not inject failures into the node's own background requests, whose principal names are in parentheses.
         if (request.Flow.Principal.StartsWith('('))
             return request;
         var id = failures.CreateLocalId();

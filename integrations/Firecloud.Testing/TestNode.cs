@@ -67,7 +67,7 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
         return _servesRedis ? StartRedisAsync() : Task.CompletedTask;
     }
 
-    /// <summary>Serves the Redis protocol whenever the node runs, and returns the address.</summary>
+    /// <summary>Enables the node's Redis listener, also across restarts, and returns its address.</summary>
     public async Task<string> StartRedisAsync()
     {
         _servesRedis = true;

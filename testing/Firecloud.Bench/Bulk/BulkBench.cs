@@ -40,8 +40,8 @@ internal static class BulkBench
         Add(loaded, Quantities.P99, Quantities.P99Before, max: 3);
         Add(loaded, Sample.Failures);
 
-        // The baseline runs without deletes, because deletes can slow a repair and the target is relative to the baseline's best
-        // rate.
+        // The baseline build runs without deletes, because deletes can slow its catch-up and the performance target is relative
+        // to its best rate.
         var catchUp = Define<FirecloudBulkStore>("catch-up", "catch-up with deletes", store => store.CatchUpAsync(true)) with
         {
             Baseline = CreateMetric<FirecloudBulkStore>(baseline, "catch-up without deletes", store => store.CatchUpAsync(false)),
@@ -108,7 +108,7 @@ internal static class BulkBench
                 rows.Add(Row.Ratio(id, ours, theirs, quantity, minOfEtcd));
         }
 
-        // Reports one quantity, or the ratio of two, for each store. Only the current build has a target.
+        // Reports one quantity, or the ratio of two, for each store. The performance target applies only to the current build.
         void Add(Comparison comparison, string quantity, string? reference = null, double? min = null, double? max = null)
         {
             foreach (var metric in new[] { comparison.Current, comparison.Baseline, comparison.Etcd }.OfType<Metric>())
@@ -137,7 +137,7 @@ internal static class BulkBench
         }
     }
 
-    /// <summary>The metrics of one operation. A store that is not measured has none.</summary>
+    /// <summary>One operation's metric for each store. The metric is null for a store that is not measured.</summary>
     private sealed record Comparison(string Id, Metric? Current, Metric? Baseline, Metric? Etcd);
 }
 

@@ -39,7 +39,7 @@ internal sealed class BulkOptions(Plan plan)
 
     public TimeSpan WarmUp => TimeSpan.FromSeconds(plan.WarmSeconds);
 
-    /// <summary>Gets the time for which a steady state is measured.</summary>
+    /// <summary>Gets the duration of a steady-state measurement.</summary>
     public TimeSpan Window => TimeSpan.FromSeconds(plan.Seconds);
 
     public TimeSpan Limit => TimeSpan.FromSeconds(Get(LimitOption));
@@ -66,7 +66,7 @@ internal sealed class BulkOptions(Plan plan)
         return option;
     }
 
-    // scripts/bench.sh applies this option, because the whole process must run in the namespace.
+    // scripts/bench.sh applies this option, because the whole process must start in a network namespace with that MTU.
     private static Option<int> CreateMtuOption()
     {
         var option = new Option<int>("--mtu") { Description = "Run in a network namespace with this MTU." };

@@ -6,12 +6,14 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Bulk;
 
-/// <summary>A store that is loaded once. Each measurement starts new servers on a copy of the loaded data.</summary>
+/// <summary>
+/// A store under test that is preloaded once. Each measurement starts new servers on a copy of the preloaded data.
+/// </summary>
 internal abstract class BulkStore(string directory, BulkOptions options) : IAsyncDisposable
 {
     protected const string Prefix = "bulk:0";
 
-    /// <summary>The number of loaded keys for each key that is added later.</summary>
+    /// <summary>The ratio of preloaded keys to keys that are added during a measurement.</summary>
     protected const int KeysPerAddedKey = 5;
 
     protected static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
@@ -25,7 +27,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
 
     protected BulkOptions Options => options;
 
-    /// <summary>Gets the keys and values. Keys that are added later sort evenly between the loaded keys.</summary>
+    /// <summary>Gets the keys and values. Keys that are added later are evenly interleaved with the preloaded keys.</summary>
     protected Dataset Data { get; } =
         new(options.Bytes, Prefix)
         {
@@ -35,14 +37,14 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
 
     protected IEnumerable<ServerProcess> Servers => _servers;
 
-    /// <summary>Gets the directory of the running servers, which is deleted after each measurement.</summary>
+    /// <summary>Gets the running servers' data directory, which is deleted after each measurement.</summary>
     protected string RunDirectory => Path.Combine(directory, "run");
 
     protected string BackupFile => Path.Combine(directory, "keys.backup");
 
     private string LoadedDirectory => Path.Combine(directory, "loaded");
 
-    /// <summary>Measures the time from the start of a member without data until it is ready.</summary>
+    /// <summary>Measures how long a member that starts without data takes to become ready.</summary>
     public abstract Task<Sample> RecoverAsync();
 
     public abstract Task<Sample> DeletePrefixAsync();
@@ -164,7 +166,8 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
         using var stop = new CancellationTokenSource();
         var (sample, clock) = (new Sample(), Stopwatch.StartNew());
         var operation = run(stop.Token);
-        // Extrapolating from the second half excludes the startup time and any initial burst from the rate.
+        // If the operation reaches the time limit, its rate is taken from the second half of the run, which excludes the startup
+        // time and any initial burst.
         var halfway = (Seconds: 0.0, Done: 0L);
         double seconds;
         try
@@ -194,7 +197,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
         return sample;
     }
 
-    /// <summary>Raises the sample's peak memory values to the current usage.</summary>
+    /// <summary>Updates the sample's peak memory values if the current usage is higher.</summary>
     /// <exception cref="InvalidOperationException">A server has exited.</exception>
     protected void RecordMemory(Sample sample)
     {

@@ -75,8 +75,8 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
 
     protected override async Task LoadAsync()
     {
-        // Batches create too few log entries for a snapshot by default. A new member would then replay the whole log, which is
-        // slower than receiving the database file.
+        // Lower the snapshot threshold, because batched writes create too few Raft log entries to reach the default. Without a
+        // snapshot, a new member would replay the whole log, which is slower than receiving the database file.
         await StartAsync(_members, "--snapshot-count=50");
         using var channel = GrpcChannel.ForAddress(_members[0].ClientUrl);
         var batches = Enumerable.Range(0, Options.Keys).Chunk(Math.Min(MaxBatchKeys, MaxBatchBytes / Data.Bytes));
@@ -94,7 +94,7 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
     protected override Task WriteBackupAsync() =>
         RunCommandAsync(Command.Program("etcdctl", "--endpoints", _members[0].ClientUrl, "snapshot", "save", BackupFile));
 
-    // Members restore the file independently on their own machines, so only one is measured.
+    // Measures only one member, because in production each member restores the backup independently on its own machine.
     protected override Task<Sample> RestoreBackupAsync() => MeasureAsync(Options.Keys, Options.Limit, async stop =>
         {
             var member = _members[0];
@@ -127,7 +127,7 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
     protected override async Task<byte[]?> GetAsync(int key) =>
         (await ReadAsync(_newest!, CreateLocalGet(key))).Kvs.SingleOrDefault()?.Value.ToByteArray();
 
-    // Each read has its own channel, because the reconnect backoff of a shared channel would count towards etcd's time.
+    // Each read opens its own gRPC channel, because a shared channel's reconnect backoff would inflate etcd's measured time.
     private static async Task<RangeResponse> ReadAsync(EtcdMember member, RangeRequest request, CancellationToken stop = default)
     {
         using var channel = GrpcChannel.ForAddress(member.ClientUrl);

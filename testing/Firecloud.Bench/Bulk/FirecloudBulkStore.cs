@@ -26,13 +26,16 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private const int PutsPerDelete = 100;
     private const string ScrubThread = "firecloud-scrub";
 
-    // The members are followed by the spares for a second cell.
+    // The addresses of the initial members, followed by those of the spare nodes that can form a second cell (replica group).
     private readonly string[] _addresses = [.. FreePorts.Udp(2 * Members).Select(port => $"127.0.0.1:{port}")];
     private readonly int[] _ports = FreePorts.Tcp(2 * Members);
     private ProcessCluster? _cluster;
     private ProcessResult? _defaultSettings;
 
-    /// <summary>Gets a value indicating whether the build's import loads keys faster than pipelined commands do.</summary>
+    /// <summary>
+    /// Gets a value indicating whether to preload with the import command, for builds in which that is faster than pipelined
+    /// writes.
+    /// </summary>
     public bool LoadsByImport { get; init; }
 
     private ProcessCluster Cluster => _cluster!;
@@ -76,7 +79,9 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
                 : (0, double.NaN);
     }
 
-    /// <summary>Measures a member that returns after it has missed one new key for every five loaded keys.</summary>
+    /// <summary>
+    /// Measures how fast a restarted member catches up. While it is down, one new key is written for every five preloaded keys.
+    /// </summary>
     public async Task<Sample> CatchUpAsync(bool deletes)
     {
         await StartWithoutLastMemberAsync();
@@ -185,7 +190,10 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         double GetScrubSeconds() => Servers.Sum(server => server.GetThreadCpuSeconds(ScrubThread));
     }
 
-    /// <summary>Writes new keys with a TTL of five seconds to an empty cluster, and observes its fullest node.</summary>
+    /// <summary>
+    /// Writes new keys with a five-second TTL to an empty cluster, and tracks the highest record count and disk usage of any
+    /// node.
+    /// </summary>
     public async Task<Sample> ExpireAsync()
     {
         await StartAsync(Members, scrubs: true);
@@ -319,7 +327,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         return true;
     }
 
-    // A compaction may delete a file at any time. Exists caches the length, so that reading it cannot fail.
+    // A compaction may delete a file at any time. FileInfo.Exists caches the file's metadata, so reading Length cannot throw.
     private long GetDiskBytes(int node) =>
         Directory
             .EnumerateFiles(Cluster.GetDataDirectory(node), "*", SearchOption.AllDirectories)
@@ -360,13 +368,14 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         await SettleAsync(maxSeconds: 5);
     }
 
-    // Every start begins a scrub, which would slow each measurement although a long-running node scrubs only part of the time.
+    // Disables the background scrub unless it is requested. A node begins a scrub at every startup, which would slow every
+    // measurement, whereas a long-running node scrubs only part of the time.
     private async Task<string> CreateSettingsAsync(bool scrubs)
     {
         _defaultSettings ??= await Command.RunAsync(Command.Dotnet(hostDll, ["config", "0", .. _addresses[..Members]]));
         return $"{FindPath("anonymous-access")} = admin\n" + (scrubs ? "" : $"{FindPath("scrub-rate")} = 0");
 
-        // The section of a setting differs between builds.
+        // Looks up a setting's full path, because its configuration section differs between builds.
         string FindPath(string name) =>
             _defaultSettings.Output.Split().FirstOrDefault(word => word.EndsWith('.' + name, StringComparison.Ordinal))
             ?? throw new SetupException($"{hostDll} has no setting '{name}'. Choose a later commit.");
@@ -419,7 +428,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private Task<long[]> CountRecordsOfCellAsync(int cell) =>
         Task.WhenAll(Enumerable.Range(cell * Members, Members).Select(CountRecordsAsync));
 
-    // Returns null while the node is starting or is a spare.
+    // Returns null while the node is starting or is a spare (not yet a member).
     private async Task<Status?> GetStatusAsync(int node)
     {
         try

@@ -3,7 +3,7 @@ using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Bulk;
 
-/// <summary>Sends RESP commands at the highest rate that a node accepts, and repeats those that fail.</summary>
+/// <summary>Sends RESP commands at the highest rate that a node accepts, and retries those that fail.</summary>
 internal sealed class PipelinedWriter(int port, int valueBytes)
 {
     private const int Connections = 32;

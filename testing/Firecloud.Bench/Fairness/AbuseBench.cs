@@ -6,7 +6,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>Measures the requests of a second user without and with each <see cref="Attack"/>.</summary>
+/// <summary>Measures how each <see cref="Attack"/> by one user affects the requests of another user, the victim.</summary>
 internal static class AbuseBench
 {
     public static readonly Suite Suite = new(

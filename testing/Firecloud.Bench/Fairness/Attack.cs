@@ -3,12 +3,14 @@ using Firecloud.Bench.Stores;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>A denial-of-service workload that one user runs while a second user's requests are measured.</summary>
-/// <param name="Name">The name for the option --only.</param>
-/// <param name="Probes">The requests of the second user that are measured.</param>
+/// <summary>
+/// A denial-of-service workload that one user runs while the requests of another user, the victim, are measured.
+/// </summary>
+/// <param name="Name">The name that selects the attack in the --only option.</param>
+/// <param name="Probes">The victim's requests to measure during the attack.</param>
 /// <param name="RunAsync">
 /// Runs the attack until the attacker is stopped. The function encodes any large input before it returns its task, so that this
-/// work does not delay the second user.
+/// work does not delay the victim.
 /// </param>
 internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> RunAsync)
 {
@@ -49,7 +51,7 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
     /// <summary>Gets a value indicating whether the attack guesses passwords and counts the wrong guesses.</summary>
     public bool GuessesPasswords { get; private init; }
 
-    /// <summary>Gets the commands that write the keys that the attacks read.</summary>
+    /// <summary>Gets the commands that preload the keys read by the attacks.</summary>
     public static IEnumerable<string[]> Preload =>
         [
             ["SET", "app:a", RandomText(1024)],
@@ -93,8 +95,8 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         });
     }
 
-    // Each pattern matches 500 bytes at every position of a key before it fails. Each pattern has its own command, so that the
-    // attacker obtains as many subscriptions as the node allows.
+    // Each pattern is expensive to evaluate, because it matches 500 bytes at every position of a key before it fails. The
+    // patterns are sent in separate commands, so that the attacker obtains as many subscriptions as the node allows.
     private static Task SubscribeToLongPatternsAsync(Attacker attacker)
     {
         var patterns = new Pipeline(Repeat(1024, i => ["PSUBSCRIBE", $"__keyspace@0__:*{new string('a', 500)}b{i}"]));
@@ -168,7 +170,8 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
             attacker.Outcomes.Add(await response);
         });
 
-    // The attacker abandons every watch that it obtains (32 with the default limits), including any slot that the node frees.
+    // Opens as many watches as the node allows (32 by default) and stops responding on their connections. Whenever the node
+    // closes one of the watches, the attacker opens another.
     private static async Task AbandonWatchesAsync(Attacker attacker)
     {
         var connections = new List<HttpConnection>();
@@ -197,8 +200,8 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         }
     }
 
-    // A refusal rules out a password if the node would have accepted the right password in its place. Each batch therefore ends
-    // with the right password. If the node refuses that one too, only the WRONGPASS replies have ruled out a password.
+    // Counts the passwords that the attacker can rule out. Each batch of guesses ends with the correct password. If the node
+    // accepts that one, every guess in the batch is ruled out, whatever its error. Otherwise, only the WRONGPASS replies count.
     private static Task GuessPasswordsAsync(Attacker attacker)
     {
         const int batchSize = 100;

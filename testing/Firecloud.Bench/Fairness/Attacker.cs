@@ -23,7 +23,7 @@ internal sealed class Attacker(SharedCluster cluster, CancellationToken stop)
 
     public CancellationToken Stop => stop;
 
-    /// <summary>Returns the outcome of a reply. The outcome of an array that contains an error is that error.</summary>
+    /// <summary>Classifies a RESP reply as a success or an error. An array that contains an error counts as that error.</summary>
     public static string GetOutcome(RespReply reply) =>
         reply.IsError ? reply.Text
         : reply.Items.FirstOrDefault(item => item.IsError) is { } error ? error.Text

@@ -6,7 +6,9 @@ using Firecloud.Bench.Runner;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>Compares the goodput (successful puts per second) at ten times the capacity with the peak goodput.</summary>
+/// <summary>
+/// Compares the peak goodput (successful puts per second) with the goodput under a load of ten times the cluster's capacity.
+/// </summary>
 internal static class OverloadBench
 {
     private const string Peak = "peak";
@@ -15,8 +17,8 @@ internal static class OverloadBench
     private const int OverloadFactor = 10;
     private const double MinGoodputRatio = 0.8;
 
-    // The overload limits exceed the requests and the bytes that four gateways admit, so that the nodes must refuse requests or
-    // apply backpressure. A large value has its own connection, because a pipeline would only wait in the generator's buffer.
+    // The overload workloads keep more requests or bytes in flight than the four nodes admit, which forces refusals or
+    // backpressure. Large values are not pipelined, because they would only wait in the load generator's send buffer.
     private static readonly ValueSize Small = new(
         [
             .. ((int[])[1, 4, 16, 64]).Select(depth => new Workload
@@ -118,9 +120,9 @@ internal static class OverloadBench
         }
     }
 
-    /// <summary>The loads for one value size.</summary>
-    /// <param name="Candidates">The closed loops among which the peak is searched.</param>
-    /// <param name="Overload">The open loop, which allows at least ten times the concurrency of every candidate.</param>
+    /// <summary>The workloads for one value size.</summary>
+    /// <param name="Candidates">The closed-loop workloads that are tried to find the peak goodput.</param>
+    /// <param name="Overload">The open-loop workload, which allows at least ten times the concurrency of any candidate.</param>
     private sealed record ValueSize(Workload[] Candidates, Workload Overload);
 
     private sealed record Case(string Name, ValueSize Size, Func<SharedCluster, IBenchmarkStore> Connect);

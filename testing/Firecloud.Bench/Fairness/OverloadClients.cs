@@ -1,5 +1,5 @@
-// The clients of the overload benchmark. Unlike the clients of the comparisons, they report the kind of each failure, and they
-// keep sending after a node has refused a request or closed a connection.
+// The clients for the overload benchmark. Unlike the clients in the store comparison benchmarks, they report the kind of each
+// failure, and they keep sending after a node has refused a request or closed a connection.
 using System.Net.Sockets;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores;

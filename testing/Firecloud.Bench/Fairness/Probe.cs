@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>One kind of small request that the second user sends.</summary>
+/// <summary>One kind of small request that the victim of an attack sends to measure the attack's effect.</summary>
 /// <param name="Name">The description in the report.</param>
 /// <param name="SendAsync">Sends one request and returns its outcome.</param>
 internal sealed record Probe(string Name, Func<VictimSession, CancellationToken, Task<string>> SendAsync)
@@ -33,7 +33,8 @@ internal sealed record Probe(string Name, Func<VictimSession, CancellationToken,
             return Attacker.GetOutcome(await client.ExecuteAsync(getCommand(session.Key), cancellationToken));
         });
 
-    // Each request opens a new connection, as a health check does. An open connection would hide a lack of connection slots.
+    // Each request opens a new connection, as a health check does. Reusing a connection would hide that the node has reached its
+    // connection limit.
     private static Probe Http(string name, Func<string, string> getRequest, User? user, int bodyBytes = 0) =>
         new(name, async (session, cancellationToken) =>
         {
@@ -62,7 +63,7 @@ internal sealed record Probe(string Name, Func<VictimSession, CancellationToken,
         await client.ReadAsync(cancellationToken) ?? throw new IOException("The node closed the connection.");
 }
 
-/// <summary>The key and the connections with which the second user sends one request at a time.</summary>
+/// <summary>The key and the connections that the victim of an attack uses to send one request at a time.</summary>
 internal sealed class VictimSession(SharedCluster cluster, string key) : IAsyncDisposable
 {
     private readonly Dictionary<int, RespClient> _clients = [];
@@ -70,7 +71,7 @@ internal sealed class VictimSession(SharedCluster cluster, string key) : IAsyncD
     public string Key => key;
 
     /// <summary>Returns the connection to a node, and opens it if necessary.</summary>
-    /// <exception cref="IOException">The node refused the login or the tracking of keys.</exception>
+    /// <exception cref="IOException">The node refused the login or the CLIENT TRACKING command.</exception>
     public async Task<RespClient> GetClientAsync(int node, CancellationToken cancellationToken, bool tracksKeys = false)
     {
         if (_clients.TryGetValue(node, out var client))

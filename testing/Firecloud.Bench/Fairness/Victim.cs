@@ -5,8 +5,8 @@ using Firecloud.Bench.Load;
 namespace Firecloud.Bench.Fairness;
 
 /// <summary>
-/// Sends one probe of the second user at a fixed rate. A request that finds no free session waits, and its latency includes that
-/// wait, so a stall counts once for every request that it delays.
+/// Simulates the victim of an attack by sending one kind of request at a fixed rate. If all sessions are busy, a request waits
+/// and its latency includes that wait, so a stall counts once for every request that it delays.
 /// </summary>
 internal sealed class Victim : IAsyncDisposable
 {
@@ -14,7 +14,7 @@ internal sealed class Victim : IAsyncDisposable
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(10);
 
-    // The timeout exceeds the request timeout of the nodes, so that their own errors are reported.
+    // This timeout exceeds the nodes' request timeout, so that the report shows a node's error rather than a client timeout.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(6);
 
     private readonly Channel<VictimSession> _idle = Channel.CreateUnbounded<VictimSession>();
@@ -30,7 +30,7 @@ internal sealed class Victim : IAsyncDisposable
             _idle.Writer.TryWrite(new VictimSession(cluster, GetKey(index, session)));
     }
 
-    /// <summary>Returns the commands that write the keys of the given number of probes.</summary>
+    /// <summary>Returns the commands that preload the victim's keys for the given number of probes.</summary>
     public static IEnumerable<string[]> Preload(int probes) =>
         from probe in Enumerable.Range(0, probes)
         from session in Enumerable.Range(0, Sessions)

@@ -28,7 +28,7 @@ internal sealed class DelayedNetwork : IAsyncDisposable
     public static string? UnsupportedReason =>
         LabSlot.UnsupportedReason ?? (File.Exists("/dev/net/tun") ? null : "The device /dev/net/tun does not exist.");
 
-    /// <summary>Gets the namespaces and addresses of the members.</summary>
+    /// <summary>Gets the members' network namespaces and IP addresses.</summary>
     public LabSlot Slot { get; }
 
     /// <summary>Creates the network.</summary>
@@ -107,8 +107,8 @@ internal sealed class DelayedNetwork : IAsyncDisposable
         }
     }
 
-    // A socket or device stays in the namespace in which it was opened. The function gets its own thread, which ends afterwards.
-    // The continuation returns to the thread pool, so that the caller does not resume in the namespace.
+    // Runs a function on a temporary thread inside a member's network namespace. Any socket or device that it opens stays in that
+    // namespace. The caller resumes on the thread pool, outside the namespace.
     private Task<T> InNamespaceAsync<T>(int member, Func<T> open) =>
         Task
             .Factory.StartNew(

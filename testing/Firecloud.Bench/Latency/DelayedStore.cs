@@ -20,8 +20,8 @@ internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
     public DelayedNetwork Network => network;
 
     /// <summary>
-    /// Gets or sets a value indicating whether new clients connect to a follower or non-owner node instead of the leader or
-    /// owner.
+    /// Gets or sets a value indicating whether new clients connect to an etcd follower or a Firecloud node that owns no shard,
+    /// instead of the leader or shard owner.
     /// </summary>
     public bool ConnectsToFollower { get; set; }
 

@@ -6,7 +6,7 @@ using static Firecloud.Bench.Metrics.LoadMetrics;
 
 namespace Firecloud.Bench.Latency;
 
-/// <summary>Measures the latency of puts over delayed links, and of the first calls after a launch.</summary>
+/// <summary>Measures put latency over delayed network links, and the latency of the first calls after startup.</summary>
 internal static class LatencyBench
 {
     public static readonly Suite Suite = new(
@@ -40,8 +40,8 @@ internal static class LatencyBench
     {
         var (slow, fast) = (DelayedStore.InitialRoundTrip, TimeSpan.FromMilliseconds(1));
         var closed = Puts with { Clients = 16 };
-        // The clients of a closed loop can fall into lockstep with a store's batches, which hides the wait for the previous
-        // batch. At a fixed rate, 64 connections are enough for latencies of more than 100 ms.
+        // Send at a fixed rate, because closed-loop clients can fall into lockstep with a store's batches, which hides the wait
+        // for the previous batch. 64 connections can sustain this rate even at a latency of 100 ms.
         var paced = Puts with { Rate = 500 };
         var (slowPuts, fastPuts) = (CreateMetric(FirecloudStore, closed, slow), CreateMetric(FirecloudStore, closed, fast));
         var legacy = Metric.Create<LaunchedServers>("legacy client, first 5 s", Contenders.Launched, (servers, _) =>

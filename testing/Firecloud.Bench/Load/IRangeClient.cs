@@ -6,7 +6,7 @@ internal interface IRangeClient
     /// <summary>The page size that leaves the paging to the store and its client library.</summary>
     const int NoLimit = 0;
 
-    /// <summary>Gets the numbers of keys per request to try for a long read. The best result is reported.</summary>
+    /// <summary>Gets the page sizes (keys per request) to try for a large range read. The best result is reported.</summary>
     IReadOnlyList<int> PageSizes { get; }
 
     /// <summary>Writes consecutive entries of <see cref="PrefixedKeys.Data"/>.</summary>

@@ -6,7 +6,9 @@ namespace Firecloud.Bench.Load;
 /// <summary>A store under test that supports transactions over several keys.</summary>
 internal interface ITransferStore : IBenchmarkStore
 {
-    /// <summary>Returns clients that share connections in the same way as in the other comparisons.</summary>
+    /// <summary>
+    /// Creates transfer clients, which share connections in the same way as the clients in the other benchmarks.
+    /// </summary>
     Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients);
 }
 

@@ -17,8 +17,8 @@ internal sealed class MeasurementWindow : IDisposable
     private double _seconds;
 
     /// <summary>
-    /// Gets the counters for the outcomes of all calls, or null to count none. Calls that complete outside the window are
-    /// included, because a call that times out often completes after the window has closed.
+    /// Gets the outcome counters, or null if outcomes are not counted. They include calls that complete outside the measurement
+    /// window, because a call that times out often completes after the window has closed.
     /// </summary>
     public OutcomeCounts? Outcomes { get; init; }
 
@@ -34,7 +34,7 @@ internal sealed class MeasurementWindow : IDisposable
         _seconds = Stopwatch.GetElapsedTime(_opened).TotalSeconds;
     }
 
-    /// <summary>Records a completed call if the window is open. The outcome is counted in any case.</summary>
+    /// <summary>Records a completed call if the measurement window is open. The call's outcome is always counted.</summary>
     public void RecordCall(Call call, bool succeeded)
     {
         Outcomes?.Add(succeeded ? OutcomeCounts.Ok : call.FailureReason ?? OutcomeCounts.Closed);

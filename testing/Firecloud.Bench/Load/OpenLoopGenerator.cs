@@ -43,7 +43,9 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         _pacer = new Thread(Run) { IsBackground = true, Name = "pacer" };
     }
 
-    /// <summary>Gets the mean rate at which calls have started. It is below the schedule if all clients were busy.</summary>
+    /// <summary>
+    /// Gets the mean number of calls started per second, which falls below the target rate if all clients are busy.
+    /// </summary>
     public double StartedPerSecond => Volatile.Read(ref _startedCount) / Stopwatch.GetElapsedTime(_start).TotalSeconds;
 
     public void Start()

@@ -22,7 +22,7 @@ internal sealed class OutcomeCounts
     /// <summary>Gets the number of outcomes of one kind.</summary>
     public long this[string kind] => _counts.GetValueOrDefault(kind)?.Value ?? 0;
 
-    /// <summary>Counts one outcome, which is a kind or a complete error message.</summary>
+    /// <summary>Counts one outcome, given either as a kind, such as OK, or as a complete error message.</summary>
     public void Add(string outcome)
     {
         var text = outcome.AsSpan().TrimStart('-');

@@ -2,7 +2,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>The consecutive keys of the range benchmark that share a prefix.</summary>
+/// <summary>A run of consecutive keys with a common prefix, which the range benchmark reads.</summary>
 /// <param name="Prefix">The prefix, which no other key has.</param>
 /// <param name="First">The index of the first key in <see cref="Data"/>.</param>
 /// <param name="Count">The number of keys.</param>

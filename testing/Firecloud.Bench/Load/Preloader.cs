@@ -21,7 +21,7 @@ internal sealed class Preloader : ICaller
 
     private Preloader(int first, int count) => (_next, _end) = (first - 1, first + count);
 
-    /// <summary>Writes a range of keys of the default dataset for a value size in bytes.</summary>
+    /// <summary>Preloads a range of keys, using the default dataset for the given value size in bytes.</summary>
     /// <returns>The time from the first put to the last response, in seconds.</returns>
     public static Task<double> FillAsync(
         IBenchmarkStore peer,

@@ -74,8 +74,8 @@ internal sealed record Workload
 
     /// <summary>Returns the index of the key for the next operation.</summary>
     /// <remarks>
-    /// A new key is one of two billion, so only one insert in 200 finds an existing key after ten million inserts. The choice is
-    /// not seeded, because runs with the same seed would write the same keys.
+    /// Inserts choose randomly among two billion keys, so even after ten million inserts only one in 200 hits an existing key.
+    /// The choice is not seeded, because runs with the same seed would write the same keys.
     /// </remarks>
     public int NextKey(KeyChooser existing) => InsertsNewKeys ? Random.Shared.Next(Keys, int.MaxValue) : existing.Next();
 }

@@ -19,10 +19,12 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
     /// <summary>Gets the number of requests in a pipeline.</summary>
     public int Depth { get; init; } = 1;
 
-    /// <summary>Gets a value indicating whether every request is new, instead of one of a fixed number.</summary>
+    /// <summary>
+    /// Gets a value indicating whether each request is generated when it is sent, instead of being taken from a pre-encoded set.
+    /// </summary>
     public bool EncodesEachRequest { get; init; }
 
-    /// <summary>Gets a command that each connection sends first, or null.</summary>
+    /// <summary>Gets an optional command that each connection sends before the measurement starts.</summary>
     public string[]? Setup { get; init; }
 
     /// <summary>Creates a load with one two-key transaction in flight per caller. The callers share the connections.</summary>

@@ -44,7 +44,7 @@ internal static class Contenders
         };
 }
 
-/// <summary>The ways to access one cluster of four Firecloud nodes.</summary>
+/// <summary>The benchmark targets that access the same four-node Firecloud cluster in different ways.</summary>
 internal sealed class FirecloudContenders
 {
     public FirecloudContenders(string title, Func<string, Task<FirecloudNodes>> startInDirectoryAsync)
