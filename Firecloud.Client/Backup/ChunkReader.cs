@@ -27,7 +27,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         var chunks = new Chunks(record, TreeRoot.GetCount(record.Value));
         await foreach (var leaf in ReadLeavesAsync(record, root.Id, root.Indexes[0]).ConfigureAwait(false))
         {
-            foreach (var chunk in chunks.Add(leaf))
+            foreach (var chunk in chunks.Add(GetEntries(leaf)))
                 yield return chunk;
         }
     }
@@ -41,26 +41,22 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     {
         if (await GetAsync(key).ConfigureAwait(false) is not { IsRoot: true } record)
             throw Refuse("is not a list or a large collection. Export it with --prefix.");
-        var (root, intact) = (TreeRoot.Decode(record.ValueKind, record.Value), 0L);
-        var leaves = ReadLeavesAsync(record, root.Id, root.Indexes[0], skipsDefects: true);
-        await foreach (var leaf in leaves.ConfigureAwait(false))
-            intact += leaf.Count;
-        await CheckUnchangedAsync().ConfigureAwait(false);
+        using var entries = new Spool();
+        var intact = 0L;
+        await foreach (var entry in ReadIntactEntriesAsync(record).ConfigureAwait(false))
+        {
+            entries.Write(entry.Key);
+            entries.Write(entry.Value);
+            intact++;
+        }
+        // A write replaces pages, which garbage collection then deletes. Their elements would wrongly appear to be lost.
+        if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)
+            throw Refuse("was written meanwhile. Stop its writers, and try again.");
         if (intact == 0)
             throw Refuse("has no intact element. Delete it, or restore it from a backup.");
-        var chunks = new Chunks(record, intact);
-        await foreach (var chunk in leaves.SelectMany(chunks.Add).ConfigureAwait(false))
+        foreach (var chunk in new Chunks(record, intact).Add(EntrySorter.ReadEntries(entries)))
             yield return chunk;
-        await CheckUnchangedAsync().ConfigureAwait(false);
         onCounted(intact, TreeRoot.GetCount(record.Value));
-
-        // Throws if the key was written during the salvage. The B-tree pages that a write replaces are garbage-collected, so
-        // their elements would wrongly appear to be lost.
-        async Task CheckUnchangedAsync()
-        {
-            if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)
-                throw Refuse("was written meanwhile. Stop its writers, and try again.");
-        }
 
         FirecloudRefusedException Refuse(string problem) => new($"The key {Escaping.Word(key.Bytes)} {problem}");
     }
@@ -136,6 +132,38 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         {
             if (registration is not null)
                 await registration.DisposeAsync().ConfigureAwait(false);
+        }
+    }
+
+    private static IEnumerable<TreeEntry> GetEntries(TreeNode leaf)
+    {
+        for (var remaining = leaf.Entries; remaining.Count > 0; )
+            yield return TreeEntry.Read(ref remaining);
+    }
+
+    // Returns entries in the format of the first index. A member of a sorted set is lost only if both of its indexes lack it.
+    private async IAsyncEnumerable<TreeEntry> ReadIntactEntriesAsync(BackupRecord record)
+    {
+        var root = TreeRoot.Decode(record.ValueKind, record.Value);
+        if (record.ValueKind != ValueKind.SortedSetTree)
+        {
+            await foreach (var entry in ReadIndexAsync(0).ConfigureAwait(false))
+                yield return entry;
+            yield break;
+        }
+        using var members = new EntrySorter();
+        await foreach (var entry in ReadIndexAsync(1).Select(ToNameEntry).Concat(ReadIndexAsync(0)).ConfigureAwait(false))
+            members.Add(entry);
+        foreach (var entry in members.Read())
+            yield return entry;
+
+        IAsyncEnumerable<TreeEntry> ReadIndexAsync(int index) =>
+            ReadLeavesAsync(record, root.Id, root.Indexes[index], skipsDefects: true).SelectMany(GetEntries);
+
+        static TreeEntry ToNameEntry(TreeEntry byScore)
+        {
+            var score = CollectionValue.EncodeScore(IndexKeys.GetScore(byScore.Key));
+            return new(IndexKeys.ForName(byScore.Key[CollectionValue.ScoreBytes..]), score);
         }
     }
 

@@ -47,20 +47,21 @@ internal sealed class Chunks(BackupRecord root, long total)
     }
 
     /// <summary>
-    /// Adds the elements of the next B-tree leaf in the collection's first index, and returns any chunks that are now complete.
+    /// Adds the next entries of the collection's first index, and returns any chunks that are now complete.
     /// </summary>
     /// <exception cref="MalformedBytesException">An element is invalid.</exception>
-    public IEnumerable<BackupRecord> Add(TreeNode leaf)
+    public IEnumerable<BackupRecord> Add(IEnumerable<TreeEntry> entries)
     {
-        for (var remaining = leaf.Entries; remaining.Count > 0; _count++)
+        foreach (var entry in entries)
         {
-            var (name, value) = ToElement(TreeEntry.Read(ref remaining));
+            var (name, value) = ToElement(entry);
             if (!IsValid(root.ValueKind, name, value))
                 throw new MalformedBytesException("An element does not match the type of the collection.");
             var bytes = _elements.WrittenCount + name.Count + value.Count + HashValue.FieldOverheadBytes;
             if (_count == MaxElements || (_count > 0 && bytes > MaxBytes))
                 yield return Take();
             HashValue.WriteField(_elements, name, value);
+            _count++;
         }
         if (_offset + _count == total)
             yield return Take();

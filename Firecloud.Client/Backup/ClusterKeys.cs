@@ -1,5 +1,6 @@
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Backup;
 
@@ -19,10 +20,22 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 
     public bool IgnoresVersions { get; init; }
 
+    public bool IsSource { get; init; }
+
     public double Fraction => 0;
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
+        // Range reads skip the keys that the user may not read, so the transfer would consider those keys deleted.
+        if (IsSource && Prefixes.FirstOrDefault(prefix => !cluster.Rights.Covers(prefix)) is { } hidden)
+        {
+            var scope = hidden is [] ? "" : $" with the prefix {Escaping.Word(hidden)}";
+            throw new FirecloudRefusedException(
+                RefusalReason.PermissionDenied,
+                $"The export would be incomplete, because this client may not read all keys{scope}. "
+                    + "Use the members' secret (--secret-file)."
+            );
+        }
         var records = Prefixes
             .Where(prefix => !Prefixes.Any(other => other.Length < prefix.Length && prefix.AsSpan().StartsWith(other)))
             .ToAsyncEnumerable()

@@ -16,6 +16,9 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // How long to keep waiting for the other nodes after the first node has responded.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
+    /// <summary>Gets the rights of the client that fetched this view.</summary>
+    public ClientRights Rights { get; private init; } = ClientRights.Unrestricted;
+
     private bool IsPreferred { get; init; }
 
     /// <summary>
@@ -99,7 +102,8 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                 if (isPreferred)
                     stop.CancelAfter(GracePeriod);
                 var clusterId = reply.Configuration.GetClusterId(reply.ClusterId);
-                return (new ClusterView(reply.Configuration, reply.Limits, clusterId) { IsPreferred = isPreferred }, null);
+                var view = new ClusterView(reply.Configuration, reply.Limits, clusterId);
+                return (view with { IsPreferred = isPreferred, Rights = reply.Rights }, null);
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {

@@ -28,7 +28,7 @@ internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
         _items.Sort();
         var last = _items.Select(item => item.Entry);
         TreeEntry? previous = null;
-        foreach (var entry in _runs.Count == 0 ? last : Merge([.. _runs.Select(ReadRun), last]))
+        foreach (var entry in _runs.Count == 0 ? last : Merge([.. _runs.Select(ReadEntries), last]))
         {
             if (previous is not { } other || !other.Key.AsSpan().SequenceEqual(entry.Key))
                 yield return entry;
@@ -38,8 +38,9 @@ internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
 
     public void Dispose() => _runs.ForEach(run => run.Dispose());
 
-    private static IEnumerable<TreeEntry> ReadRun(Spool run) =>
-        run.Read().Chunk(2).Select(pair => new TreeEntry(pair[0], pair[1]));
+    /// <summary>Reads a spool to which the key and then the value of each entry were written.</summary>
+    public static IEnumerable<TreeEntry> ReadEntries(Spool spool) =>
+        spool.Read().Chunk(2).Select(pair => new TreeEntry(pair[0], pair[1]));
 
     private static IEnumerable<TreeEntry> Merge(IEnumerable<TreeEntry>[] runs)
     {

@@ -103,6 +103,7 @@ public static class FirecloudLines
         CancellationToken cancellationToken
     )
     {
+        ArgumentException.ThrowIfNullOrEmpty(key);
         var counts = (0L, 0L);
         var chunks = new ChunkReader(client, cancellationToken).SalvageAsync(new Key(key), (intact, total) =>
             counts = (intact, total)

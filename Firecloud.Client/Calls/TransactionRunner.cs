@@ -104,7 +104,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
         if (mayWrite && rights.IsReadOnly)
             return Deny("this client may only read. Grant write rights");
-        if (!rights.Covers(key))
+        if (!rights.Covers(key.Span))
             return Deny(
                 $"{Escaping.Word(LockNames.TrimPrefix(key.Span))} is outside the key prefixes of this client. "
                     + "Use another key, or add a prefix"

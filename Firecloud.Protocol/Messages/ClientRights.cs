@@ -16,11 +16,11 @@ internal sealed record ClientRights(bool IsReadOnly, IReadOnlyList<byte[]> Prefi
     /// <summary>
     /// Returns true if a key starts with an allowed prefix. For a key that stores a lock, the lock name is checked.
     /// </summary>
-    public bool Covers(Key key)
+    public bool Covers(ReadOnlySpan<byte> key)
     {
         for (var i = 0; i < Prefixes.Count; i++)
         {
-            if (LockNames.TrimPrefix(key.Span).StartsWith(Prefixes[i]))
+            if (LockNames.TrimPrefix(key).StartsWith(Prefixes[i]))
                 return true;
         }
         return Prefixes.Count == 0;

@@ -146,6 +146,43 @@ public sealed class TreeBackupTests : IDisposable
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudLines.SalvageAsync(client, "absent", lines, default));
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Salvage_keeps_all_members_of_a_sorted_set_that_has_one_intact_index(bool inFirstIndex)
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], SmallPages);
+        await using var client = await ConnectAsync(cluster);
+        var members = Create("k", ValueKind.SortedSetTree, 150).ToArray();
+        await ImportAsync(client, members);
+        await DeletePageAsync(client, await GetRootAsync(client, "k"), inFirstIndex);
+
+        var salvage = new ChunkReader(client, default).SalvageAsync(new Key("k"), (intact, total) => Assert.Equal(total, intact));
+
+        AssertEqual(members, await salvage.ToArrayAsync());
+    }
+
+    [Fact]
+    public async Task Transfer_refuses_a_source_whose_keys_the_client_may_read_only_in_part()
+    {
+        var settings = $$"""
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
+            firecloud.security.users = ["app - write app:"]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        await using var client = await ConnectAsync(cluster, secret: TestSecrets.Clients);
+        await ImportAsync(client, Create("app:k", ValueKind.List, 2));
+        var view = await ClusterView.FetchAsync(client, default);
+
+        Assert.Equal(1, await CountAsync([.. "app:"u8]));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => CountAsync([.. "app"u8]));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => CountAsync([]));
+
+        async Task<int> CountAsync(byte[] prefix) =>
+            await new ClusterKeys(client, view, default) { Prefixes = [prefix], IsSource = true }
+                .ReadAsync()
+                .CountAsync();
+    }
+
     [Fact]
     public async Task Trees_survive_the_recovery_of_every_member_and_a_move_of_their_shards()
     {

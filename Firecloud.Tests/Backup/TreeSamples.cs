@@ -60,11 +60,11 @@ internal static class TreeSamples
     public static async Task<BackupRecord> GetRootAsync(FirecloudClient client, string key) =>
         BackupRecord.From(new Key(key), await client.RunAsync(key, Operation.Get, null, default))!;
 
-    /// <summary>Corrupts a collection by deleting its last B-tree leaf page.</summary>
-    public static async Task DeletePageAsync(FirecloudClient client, BackupRecord record)
+    /// <summary>Corrupts a collection by deleting its last B-tree leaf page, or a leaf of its first index.</summary>
+    public static async Task DeletePageAsync(FirecloudClient client, BackupRecord record, bool inFirstIndex = false)
     {
         var root = TreeRoot.Decode(record.ValueKind, record.Value);
-        var child = root.GetPages().Last();
+        var child = inFirstIndex ? root.GetPages().First() : root.GetPages().Last();
         while (child.Height > 0)
             child = TreeNode.Decode(child, (await RunAsync(Operation.Get)).Value!).Children[^1];
         Assert.Equal(ResultKind.Done, (await RunAsync(Operation.Delete())).Kind);

@@ -114,7 +114,12 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         }
 
         ClusterKeys SelectKeys(byte[][] prefixes) =>
-            new(client, cluster, stop) { Prefixes = prefixes, IgnoresVersions = IgnoresVersions };
+            new(client, cluster, stop)
+            {
+                Prefixes = prefixes,
+                IgnoresVersions = IgnoresVersions,
+                IsSource = IsExport,
+            };
 
         async Task<Func<int>> TransferAsync(ITransferSource source, ITransferTarget target, bool canReadTwice = false)
         {
