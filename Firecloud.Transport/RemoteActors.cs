@@ -48,7 +48,7 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
         return _actors[(host, port)] = FrameFastPath.For(system).Wrap(actor);
     }
 
-    /// <summary>Returns true if the transport has a session with a node.</summary>
+    /// <summary>Returns true if the transport can currently reach a node.</summary>
     public bool IsLinkUp(string host, int port) => PeerDirectory.For(system).IsReachable(Get(host, port).Path.Address);
 
     /// <summary>

@@ -22,7 +22,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// <summary>Gets the B-tree ID under which <see cref="CreatePagePut"/> stores pages.</summary>
     public UInt128 TreeId { get; private set; } = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
 
-    /// <summary>Gets the result of the latest commit, or null if it has none yet. A commit may be repeated.</summary>
+    /// <summary>Gets the result of the latest commit attempt, or null until that attempt completes.</summary>
     public OperationResult? Result => _transaction?.Result;
 
     public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>

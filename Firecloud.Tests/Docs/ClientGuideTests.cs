@@ -11,7 +11,7 @@ public sealed class ClientGuideTests(ClientFixture fixture) : IClassFixture<Clie
     private readonly FirecloudClient _client = fixture.Remote;
 
     [Fact]
-    public async Task Package_readme_sample_stores_a_value_that_expires_and_releases_its_lock()
+    public async Task Package_readme_sample_stores_an_expiring_value_and_releases_the_lock()
     {
         await ClientGuide.RunReadmeAsync(fixture.Cluster.GetEndpoint(0));
         Assert.True(await _client.GetAsync("greeting") is { Text: "hello", ExpiresAt: not null });

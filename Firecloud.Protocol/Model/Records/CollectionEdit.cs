@@ -211,7 +211,8 @@ internal static class CollectionEdit
         return changes;
     }
 
-    // An increment by 0 still counts as an update. A retry must return the same score, and only a write stores that result.
+    // Returns true if the options allow the new score to replace the current one. An increment by 0 also counts as an update,
+    // because a retried request must return its original result, and results are stored only when the record is written.
     private static bool MayUpdate(double current, double score, ScoreOptions options) =>
         !options.HasFlag(ScoreOptions.OnlyAdd)
         && (score > current || !options.HasFlag(ScoreOptions.OnlyGreater))

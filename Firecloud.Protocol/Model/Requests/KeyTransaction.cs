@@ -38,7 +38,8 @@ internal sealed class KeyTransaction
     public bool HasChanges { get; private set; }
 
     /// <summary>
-    /// Gets or sets the root of the modified B+-tree, or null. While it is set, the current value is only a placeholder.
+    /// Gets or sets the root of the modified B+-tree, or null if no tree was modified. While the root is set, the value in
+    /// <see cref="Current"/> is only a placeholder.
     /// </summary>
     public TreeRoot? ChangedTree { get; set; }
 

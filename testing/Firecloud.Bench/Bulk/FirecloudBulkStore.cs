@@ -229,7 +229,8 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             history.Add((now, written, stored, storedSeconds, disk));
             if (history.Count % 10 == 0)
                 await Console.Error.WriteLineAsync(
-                    $"      {now:f0} s: {written:n0} written, {stored:n0} stored ({storedSeconds:f0} s of writes), {disk:n0} MB"
+                    $"      {now:f0} s: {written:n0} keys written in total, {stored:n0} records still stored "
+                        + $"(as many as were written in the last {storedSeconds:f0} s), {disk:n0} MB on disk"
                 );
         }
         if (!writing.IsCanceled)

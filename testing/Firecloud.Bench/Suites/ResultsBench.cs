@@ -43,7 +43,7 @@ internal static class ResultsBench
             table.Add(store.Title, report.FormatMedian(puts[Sample.PerSecond]), report.FormatMedian(gets[Sample.PerSecond]));
         }
         return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
-            + $"RESP is the Redis protocol, and the owner node coordinates all keys.\n{report.Conditions}\n";
+            + $"RESP is the Redis protocol, and the owner node is the master.\n{report.Conditions}\n";
     }
 
     private static void Publish(Report report)
