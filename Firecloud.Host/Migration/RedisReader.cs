@@ -19,6 +19,9 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     private const int NoExpiry = -1;
     private const int NoKey = -2;
 
+    // By default, Redis estimates a size from five samples, so a huge collection that starts with small elements appears small.
+    private const int SizeSamples = 1000;
+
     private static readonly Dictionary<string, CollectionType> CollectionTypes = new()
     {
         ["hash"] = new(ValueKind.Hash, "HLEN", "HSCAN", "HGETALL", []),
@@ -76,7 +79,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
 
     private async Task<KeyInfo> InspectAsync(byte[] name)
     {
-        var responses = await Task.WhenAll(SendAsync("TYPE", name), SendAsync("MEMORY", "USAGE", name));
+        var responses = await Task.WhenAll(SendAsync("TYPE", name), SendAsync("MEMORY", "USAGE", name, "SAMPLES", SizeSamples));
         return new(name, (string)responses[0]!, (long?)responses[1] ?? 0);
     }
 

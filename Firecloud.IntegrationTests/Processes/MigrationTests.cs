@@ -163,6 +163,19 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
             (await Assert.ThrowsAsync<FirecloudRefusedException>(() => ReadExpirationsAsync(database))).Message;
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task RedisKeys_reads_a_large_list_in_pages_although_it_starts_with_small_elements()
+    {
+        await using var server = await RealRedis.StartAsync("--list-max-ziplist-size", "1");
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await redis.ExecuteAsync(["RPUSH", "list", .. Enumerable.Range(0, 25).Select(i => new string('v', i < 5 ? 1 : 100_000))]);
+        using var session = new RedisSession(ConfigurationOptions.Parse($"127.0.0.1:{server.Port}"));
+        await session.ConnectAsync();
+
+        var chunks = await new RedisKeys(session, [], Limits).ReadAsync().ToListAsync();
+        Assert.InRange(chunks.Max(chunk => chunk.Record.Value.Length), 100_000, 500_000);
+    }
+
     private static async Task FillAsync(RespTestClient redis, int keys, int elements, int padding)
     {
         const int Step = 10_000;
