@@ -52,11 +52,16 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// </summary>
     internal bool AllowsBallotAbovePromise { get; init; }
 
-    /// <summary>Gets the size in bytes at which the store reports that it is full.</summary>
+    /// <summary>Gets the size of the records and their indexes at which the store reports that it is full, in bytes.</summary>
     public long LimitBytes { get; init; } = 1L << 40;
 
     // The store tracks its own size, because the .NET heap size reflects a delete only after a full garbage collection.
-    private long SizeBytes => _heap.LiveBytes + _indexBytes + _snapshotBytes;
+    private long RecordBytes => _heap.LiveBytes + _indexBytes;
+
+    private long SizeBytes => RecordBytes + _snapshotBytes;
+
+    // Snapshots may use the free memory and another quarter of the limit, so that a full store can still be backed up.
+    private long MaxSnapshotBytes => Math.Max(0, LimitBytes - RecordBytes) + LimitBytes / 4;
 
     /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
     internal long HeapBytes => _heap.Bytes;
@@ -201,7 +206,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         // Allow 50% more during recovery. Writes in flight can take the other members beyond the limit, and this store must still
         // be able to copy all their records.
         var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + LimitBytes / 2;
-        _isFull = SizeBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
+        _isFull = RecordBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
         // Never report exhaustion, because that would block deletes, which are the only way to free memory.
         return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes));
     }
@@ -255,6 +260,9 @@ internal sealed class MemoryRecordStore : IOpenStore
         if (PageChange.From(key, before, metadata) is { } change)
             CountPages(change);
         CompactOneSegment();
+        // Refusing new values would not bound the snapshots, because deletes and expirations also make them grow.
+        while (_snapshots is [var oldest, ..] && _snapshotBytes > MaxSnapshotBytes)
+            oldest.Dispose();
     }
 
     private void CountPages(in PageChange change)
@@ -318,9 +326,11 @@ internal sealed class MemoryRecordStore : IOpenStore
     // A copy-on-write snapshot. It keeps the previous record of each changed key, and reads all other keys from the live store.
     private sealed class Snapshot(MemoryRecordStore store) : IStoreSnapshot
     {
-        private readonly Dictionary<Key, StoredRecord> _previous = [];
-        private readonly SortedKeySet _changed = new();
+        private Dictionary<Key, StoredRecord> _previous = [];
+        private SortedKeySet _changed = new();
         private long _bytes;
+
+        public bool IsDisposed => !store._snapshots.Contains(this);
 
         public void Preserve(Key key)
         {
@@ -332,18 +342,22 @@ internal sealed class MemoryRecordStore : IOpenStore
             (_bytes, store._snapshotBytes) = (_bytes + bytes, store._snapshotBytes + bytes);
         }
 
-        public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount) =>
-            new[] { store._index, _changed }
+        public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount)
+        {
+            ObjectDisposedException.ThrowIf(IsDisposed, this);
+            return new[] { store._index, _changed }
                 .SelectMany(keys => keys.Enumerate(interval, isReverse: false).Take(maxCount))
                 .Distinct()
                 .Order(Key.ByBytes)
                 .Take(maxCount)
                 .Select(key => (key, Get(key)));
+        }
 
         public void Dispose()
         {
             if (store._snapshots.Remove(this))
                 store._snapshotBytes -= _bytes;
+            (_previous, _changed) = ([], new()); // The replica may still refer to this object.
         }
 
         private StoredRecord Get(Key key) =>

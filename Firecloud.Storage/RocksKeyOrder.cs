@@ -179,9 +179,11 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     {
         private readonly ReadOptions _options = new ReadOptions().SetFillCache(false).SetSnapshot(snapshot);
 
+        public bool IsDisposed => !keys._snapshots.Contains(this);
+
         public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount)
         {
-            ObjectDisposedException.ThrowIf(!keys._snapshots.Contains(this), this);
+            ObjectDisposedException.ThrowIf(IsDisposed, this);
             var changes = unsynced.Where(c => interval.Contains(c.Key.Span)).Select(c => (c.Stored, c.Key));
             return Overlay(keys.ReadRecords(interval, isReverse: false, _options), new(changes, Key.ByBytes)).Take(maxCount);
         }

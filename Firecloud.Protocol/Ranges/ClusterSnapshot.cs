@@ -123,7 +123,11 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
                 foreach (var round in cells[empty].ReadPage(cursors[empty]))
                     yield return round;
                 if (!cells[empty].HasQuorum)
-                    Failure = $"Too many members of cell {cells[empty].Configuration.Placement.Cell} have failed or restarted.";
+                {
+                    Failure =
+                        $"Too many members of cell {cells[empty].Configuration.Placement.Cell} have failed or restarted, or "
+                        + "their in-memory stores need a higher firecloud.storage.memory-limit to keep the snapshot.";
+                }
                 continue;
             }
             if (FindFirstKey(cursors) is not { } key)

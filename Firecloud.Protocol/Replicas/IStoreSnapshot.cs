@@ -6,6 +6,11 @@ namespace Firecloud.Protocol.Replicas;
 internal interface IStoreSnapshot : IDisposable
 {
     /// <summary>
+    /// Gets a value indicating whether the snapshot can no longer be read. A store may dispose a snapshot to free memory.
+    /// </summary>
+    bool IsDisposed { get; }
+
+    /// <summary>
     /// Enumerates the first records of an interval in key order. A key that was created after the snapshot may appear with
     /// <see cref="StoredRecord.None"/>, because skipping such keys could take unbounded time. The store must not change during
     /// the enumeration.

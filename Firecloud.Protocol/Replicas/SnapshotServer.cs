@@ -69,8 +69,14 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     {
         var (request, respond) = _reads[0];
         _reads.RemoveAt(0);
+        var snapshot = _snapshots[request.Id].Records;
+        if (snapshot.IsDisposed)
+        {
+            respond(new(IsDone: false));
+            return;
+        }
         var (records, count, bytes, last) = (new List<KeyedRecord>(), 0, 0L, default(Key?));
-        foreach (var (key, stored) in _snapshots[request.Id].Records.GetRange(request.Interval, RangePageServer.MaxEntries))
+        foreach (var (key, stored) in snapshot.GetRange(request.Interval, RangePageServer.MaxEntries))
         {
             if (stored.Record.Exists)
                 records.Add(new KeyedRecord(key, stored));

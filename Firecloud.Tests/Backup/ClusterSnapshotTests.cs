@@ -29,6 +29,42 @@ public sealed class ClusterSnapshotTests
         Assert.Null(Save(store, SnapshotServer.MaxPauseMs));
     }
 
+    [Theory, InlineData(2, true), InlineData(3, false)]
+    public void Snapshot_fails_instead_of_filling_an_in_memory_store(int overwritten, bool isSaved)
+    {
+        using var store = CreateNearlyFullStore();
+        var saved = Save(store, msPerRound: 0, onResumed: () => Write(store, overwritten, 2, new string('b', 100_000)));
+        Assert.Equal(isSaved ? Enumerable.Repeat((byte)'a', 10) : null, saved);
+        Assert.False(store.Poll().IsFull);
+    }
+
+    [Fact]
+    public void Deletes_discard_the_oldest_snapshots_of_an_in_memory_store_to_bound_its_size()
+    {
+        using var store = CreateNearlyFullStore();
+        IStoreSnapshot[] snapshots = [store.CreateSnapshot(), store.CreateSnapshot(), store.CreateSnapshot()];
+        Write(store, 10, 2, null);
+        Assert.Equal([true, true, false], snapshots.Select(snapshot => snapshot.IsDisposed));
+        Assert.InRange(store.GetSize().SizeBytes, 1_000_000, store.LimitBytes);
+    }
+
+    private static MemoryRecordStore CreateNearlyFullStore()
+    {
+        var store = new MemoryRecordStore(StoreFixture.Shards, 1)
+        {
+            LimitBytes = 1_020_000,
+            Identity = new StoreIdentity(1) { ClusterId = 1 },
+        };
+        Write(store, 10, 1, new string('a', 100_000));
+        return store;
+    }
+
+    private static void Write(MemoryRecordStore store, int keys, ulong sequence, string? value)
+    {
+        for (var i = 0; i < keys; i++)
+            StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(sequence, value));
+    }
+
     private static void AssertSaved(ulong committedAttempt, byte expected)
     {
         using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
@@ -57,7 +93,7 @@ public sealed class ClusterSnapshotTests
     }
 
     // Returns the first byte of each value, or null if the snapshot fails.
-    private static List<byte>? Save(MemoryRecordStore store, int msPerRound)
+    private static List<byte>? Save(MemoryRecordStore store, int msPerRound, Action? onResumed = null)
     {
         var (server, snapshot) = (new SnapshotServer(store, maxPageBytes: 1), new ClusterSnapshot(1, OneNode, default));
         var (saved, nowMs) = (new List<byte>(), 0L);
@@ -68,6 +104,8 @@ public sealed class ClusterSnapshotTests
             server.Handle(round.Request, state, nowMs, response => round.Responses = [response]);
             if (server.HasWork)
                 server.Step();
+            if (round.Request.Step == SnapshotStep.Resume)
+                onResumed?.Invoke();
         }
         Assert.False(server.IsPaused);
         return snapshot.Failure is null ? saved : null;
