@@ -29,6 +29,9 @@ internal sealed class RocksDirectory : IDisposable
     private ulong _lastSyncedBatch;
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
 
+    // The field initializers above are the first use of the native library.
+    static RocksDirectory() => RocksLibrary.PreloadInIsolation();
+
     public RocksDirectory(RocksStoreOptions options, bool isReadOnly = false)
     {
         _isReadOnly = isReadOnly;

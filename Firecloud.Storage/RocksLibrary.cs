@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -6,12 +7,41 @@ namespace Firecloud.Storage;
 /// <summary>Loads the native library of RocksDB.</summary>
 internal static class RocksLibrary
 {
+    private const int CloneFs = 0x200;
+
+    private static bool _isPreloaded;
+
+    /// <summary>
+    /// Runs <see cref="Preload"/> on a thread that has its own working directory, so that the other threads of an application are
+    /// not affected. This method has no effect unless the system is Linux and permits the unshare call.
+    /// </summary>
+    public static void PreloadInIsolation()
+    {
+        if (_isPreloaded || !OperatingSystem.IsLinux())
+            return;
+        var thread = new Thread(() =>
+        {
+            try
+            {
+                if (unshare(CloneFs) == 0)
+                    Preload();
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException or TypeLoadException)
+            {
+                // An unhandled exception would end the process. Opening the store reports a library that cannot be loaded.
+            }
+        });
+        thread.Start();
+        thread.Join();
+    }
+
     /// <summary>
     /// Loads the library without searching the working directory. The bindings search that directory first, so anyone who can
     /// write to it could run code in this process. No other thread may use a relative path during the call.
     /// </summary>
     public static void Preload()
     {
+        _isPreloaded = true;
         string workingDirectory;
         try
         {
@@ -36,4 +66,7 @@ internal static class RocksLibrary
             Directory.SetCurrentDirectory(workingDirectory);
         }
     }
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int unshare(int flags);
 }
