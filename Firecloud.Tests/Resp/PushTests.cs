@@ -197,6 +197,23 @@ public sealed class PushTests
     }
 
     [Fact]
+    public async Task Tracking_ignores_an_empty_key_or_channel()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync(0, 3);
+        await ExpectAsync(client, "CLIENT TRACKING ON BCAST;MULTI;PUBLISH '' x;EXEC", "+OK", "+OK", "+QUEUED", "[:0]");
+        await ExpectAsync(
+            client,
+            "CLIENT TRACKING OFF;MSET a 1 b 1;CLIENT TRACKING ON NOLOOP;DEL a b",
+            "+OK",
+            "+OK",
+            "+OK",
+            ":2"
+        );
+        Assert.Equal(":1", await client.ExecuteAsync("EVAL", "return 1", "1", ""));
+    }
+
+    [Fact]
     public void EnableKeepAlive_limits_the_time_for_which_data_may_stay_unacknowledged()
     {
         if (!OperatingSystem.IsLinux())

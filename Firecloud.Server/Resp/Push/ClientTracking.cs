@@ -168,7 +168,10 @@ internal sealed class ClientTracking(ClientAccount account)
             if (keys is null)
                 _ownDeletes.Clear();
             foreach (var key in keys ?? [])
-                _ownDeletes.Remove(new Key(key));
+            {
+                if (key.Length > 0)
+                    _ownDeletes.Remove(new Key(key));
+            }
         }
     }
 
@@ -206,7 +209,7 @@ internal sealed class ClientTracking(ClientAccount account)
         {
             lock (_lock)
             {
-                if (!MayBeCached(key))
+                if (key.Length == 0 || !MayBeCached(key))
                     continue;
                 // The response of a transaction can contain a value that the transaction then replaced, so the key is invalidated
                 // again after the response.
