@@ -26,16 +26,7 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
-        // Range reads skip the keys that the user may not read, so the transfer would consider those keys deleted.
-        if (IsSource && Prefixes.FirstOrDefault(prefix => !cluster.Rights.Covers(prefix)) is { } hidden)
-        {
-            var scope = hidden is [] ? "" : $" with the prefix {Escaping.Word(hidden)}";
-            throw new FirecloudRefusedException(
-                RefusalReason.PermissionDenied,
-                $"The export would be incomplete, because this client may not read all keys{scope}. "
-                    + "Use the members' secret (--secret-file)."
-            );
-        }
+        ThrowIfKeysAreHidden(cluster);
         var records = Prefixes
             .Where(prefix => !Prefixes.Any(other => other.Length < prefix.Length && prefix.AsSpan().StartsWith(other)))
             .ToAsyncEnumerable()
@@ -45,8 +36,11 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
         await foreach (var record in new ChunkReader(client, stop).ExpandAsync(records).ConfigureAwait(false))
             yield return new SourceRecord(record);
-        await cluster.ThrowIfRecreatedAsync(client, "comparison", stop).ConfigureAwait(false);
+        ThrowIfKeysAreHidden(await cluster.ThrowIfRecreatedAsync(client, "comparison", stop).ConfigureAwait(false));
     }
+
+    public string? GetDenial(byte[] key) =>
+        cluster.MayAccess(key) ? null : "The key is outside the key prefixes of this client. Use the members' secret.";
 
     public Task RaiseEpochAsync(uint sourceEpoch) =>
         sourceEpoch == 0 || IgnoresVersions ? Task.CompletedTask : _epoch.RaiseAboveAsync(sourceEpoch, stop);
@@ -56,4 +50,16 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 
     public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) =>
         new RecordLoader(client, step, stop).DeleteAsync(keys);
+
+    // A scan skips the keys that the client may not read, so a transfer would omit them or even delete them from its target.
+    private void ThrowIfKeysAreHidden(ClusterView view)
+    {
+        if (!IsSource || Prefixes.FirstOrDefault(prefix => !view.MayAccess(prefix)) is not { } hidden)
+            return;
+        throw new FirecloudRefusedException(
+            RefusalReason.PermissionDenied,
+            $"This client may not read all keys{(hidden is [] ? "" : $" that start with {Escaping.Word(hidden)}")}, so the "
+                + "export would be incomplete. Use the members' secret (--secret-file)."
+        );
+    }
 }

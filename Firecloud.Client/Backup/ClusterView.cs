@@ -16,10 +16,10 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // How long to keep waiting for the other nodes after the first node has responded.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Gets the rights of the client that fetched this view.</summary>
-    public ClientRights Rights { get; private init; } = ClientRights.Unrestricted;
-
     private bool IsPreferred { get; init; }
+
+    // The client's rights at each responding node. They differ while an operator is changing the users.
+    private ClientRights[] Rights { get; init; } = [];
 
     /// <summary>
     /// Queries all known nodes and returns the configuration with the highest epoch. A single node is not enough, because a
@@ -52,13 +52,30 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     /// <summary>
     /// Throws if the cluster was recreated since this view was fetched, because a scan may then have missed keys.
     /// </summary>
-    public async Task ThrowIfRecreatedAsync(FirecloudClient client, string operation, CancellationToken cancellationToken)
+    /// <returns>The current view.</returns>
+    public async Task<ClusterView> ThrowIfRecreatedAsync(
+        FirecloudClient client,
+        string operation,
+        CancellationToken cancellationToken
+    )
     {
         var current = await FetchAsync(client, cancellationToken).ConfigureAwait(false);
         if (ClusterId != 0 && ClusterId != current.ClusterId)
             throw new FirecloudRefusedException(
                 $"The {operation} may be incomplete, because the cluster ID has changed. Run it again."
             );
+        return current;
+    }
+
+    /// <summary>Returns true if the client's key prefixes include a key, and thus all keys that start with it.</summary>
+    public bool MayAccess(byte[] key)
+    {
+        foreach (var rights in Rights)
+        {
+            if (!rights.Covers(key))
+                return false;
+        }
+        return true;
     }
 
     /// <summary>Creates the header of a backup of this cluster.</summary>
@@ -81,11 +98,10 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var responses = await Task.WhenAll(nodes.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
-        return responses
-            .Select(r => r.View)
-            .OfType<ClusterView>()
-            .MaxBy(v => (v.IsPreferred, v.Configuration.Epoch, v.ClusterId != 0))
+        var views = responses.Select(r => r.View).OfType<ClusterView>().ToList();
+        var newest = views.MaxBy(v => (v.IsPreferred, v.Configuration.Epoch, v.ClusterId != 0))
             ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
+        return newest with { Rights = [.. views.Where(v => v.ClusterId == newest.ClusterId).SelectMany(v => v.Rights)] };
 
         async Task<(ClusterView? View, string? Error)> QueryAsync(string node)
         {
@@ -103,7 +119,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                     stop.CancelAfter(GracePeriod);
                 var clusterId = reply.Configuration.GetClusterId(reply.ClusterId);
                 var view = new ClusterView(reply.Configuration, reply.Limits, clusterId);
-                return (view with { IsPreferred = isPreferred, Rights = reply.Rights }, null);
+                return (view with { IsPreferred = isPreferred, Rights = [reply.Rights] }, null);
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {

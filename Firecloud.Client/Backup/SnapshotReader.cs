@@ -54,7 +54,8 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
             {
                 throw new FirecloudRefusedException(
                     $"No backup was written. {snapshot.Failure} Check with 'firecloud status' that the members are voting, and "
-                        + "finish any upgrade first."
+                        + $"finish any upgrade first. At most {SnapshotServer.MaxSnapshots} backups can run at once, including "
+                        + $"those that were killed in the last {SnapshotServer.LifetimeMs / 1000} s."
                 );
             }
             await Task.Delay(2 * timeoutMs, stop).ConfigureAwait(false);

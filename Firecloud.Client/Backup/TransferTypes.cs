@@ -18,6 +18,9 @@ internal interface ITransferSource
 /// <summary>A store to which a <see cref="Transfer"/> writes.</summary>
 internal interface ITransferTarget : ITransferSource
 {
+    /// <summary>Returns the reason why the client may not access a key of the target, or null if none is known.</summary>
+    string? GetDenial(byte[] key) => null;
+
     /// <summary>Ensures that the target's future versions are higher than all versions of the given source epoch.</summary>
     Task RaiseEpochAsync(uint sourceEpoch);
 

@@ -14,12 +14,14 @@ namespace Firecloud.Host.Migration;
 internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken stop) : ITransferSource
 {
     private const int MaxTokenBytes = 256 << 20;
+    private const int MaxQuotedLength = 64;
     private const string LeaseError = "The key has a lease, whose remaining time the file lacks. Let its owner create it again.";
 
     private JsonReaderState _state;
     private string? _section;
     private string? _field;
     private (byte[]? Key, byte[]? Value, bool HasLease) _entry;
+    private long _parsedBytes;
     private long _keys;
     private long _declaredKeys;
     private bool _hasHeader;
@@ -55,6 +57,9 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 + "Create it with: etcdctl get \"\" --prefix -w json, without --limit or --keys-only."
         );
 
+    private static BackupFileException CreateFieldError(string name) =>
+        CreateError($"The field \"{name[..Math.Min(name.Length, MaxQuotedLength)]}\" is not known.");
+
     // The HTTP gateway of etcd writes numbers as strings.
     private static long ReadNumber(ref Utf8JsonReader json) =>
         json.TokenType == JsonTokenType.String ? long.Parse(json.GetString()!, CultureInfo.InvariantCulture) : json.GetInt64();
@@ -69,9 +74,11 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
         }
         catch (Exception e) when (e is JsonException or FormatException or InvalidOperationException or OverflowException)
         {
-            throw CreateError(e.Message);
+            // The parser's message can quote the rest of the buffer, including the values of other keys.
+            throw CreateError($"The JSON is invalid or truncated near byte {_parsedBytes + json.BytesConsumed}.");
         }
         _state = json.CurrentState;
+        _parsedBytes += json.BytesConsumed;
         return buffer.GetPosition(json.BytesConsumed);
     }
 
@@ -83,7 +90,7 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 _section = json.GetString();
                 _hasHeader |= _section == "header";
                 if (_section is not ("header" or "kvs" or "more" or "count"))
-                    throw CreateError($"The field \"{_section}\" is not known.");
+                    throw CreateFieldError(_section!);
                 break;
             case (1, "more", JsonTokenType.True):
                 throw CreateError("It has \"more\":true.");
@@ -98,6 +105,9 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 break;
             case (3, "kvs", JsonTokenType.PropertyName):
                 _field = json.GetString();
+                // A misspelled "value" would otherwise be imported as an empty value.
+                if (_field is not ("key" or "value" or "lease" or "version" or "create_revision" or "mod_revision"))
+                    throw CreateFieldError(_field!);
                 break;
             case (3, "kvs", _) when _field == "key":
                 _entry.Key = json.GetBytesFromBase64();

@@ -240,9 +240,9 @@ internal static partial class Printer
     }
 
     /// <summary>
-    /// Masks the passwords of Redis URLs, because an error message can quote a URL as an argument or file name.
+    /// Masks the passwords in Redis URLs, connection strings and options, because an error message can quote any argument.
     /// </summary>
-    public static string HidePasswords(string message) => UrlPassword().Replace(message, "$1***@");
+    public static string HidePasswords(string message) => Password().Replace(message, "$1$2***");
 
     public static int PrintResult(bool json, int code, string text, params (string Name, JsonNode? Value)[] fields) =>
         PrintResult(json, code, Encoding.UTF8.GetBytes(text), fields);
@@ -281,8 +281,8 @@ internal static partial class Printer
     }
 
     // One slash is enough to match, because converting a URL to a full file path collapses "//".
-    [GeneratedRegex(@"(rediss?:[/\\]+[^\s:/\\]*:)\S*@")]
-    private static partial Regex UrlPassword();
+    [GeneratedRegex(@"(rediss?:[/\\]+[^\s:/\\]*:).*(?=@)|(password=)(?:.*(?=')|\S*)", RegexOptions.IgnoreCase)]
+    private static partial Regex Password();
 
     // Escapes a message and indents its continuation lines. A message can quote untrusted arguments or file contents, and the
     // indentation prevents a quoted line from being mistaken for a separate message.

@@ -14,7 +14,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     /// <summary>How long a snapshot is kept after the last Resume request renewed it, in milliseconds.</summary>
     public const int LifetimeMs = 120_000;
 
-    private const int MaxSnapshots = 16;
+    /// <summary>The maximum number of snapshots that a replica keeps at once.</summary>
+    public const int MaxSnapshots = 16;
 
     private readonly Dictionary<ulong, (IStoreSnapshot Records, long ExpiresAtMs)> _snapshots = [];
     private readonly HashSet<ulong> _pauses = [];

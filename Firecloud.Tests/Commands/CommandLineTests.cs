@@ -61,6 +61,9 @@ public sealed class CommandLineTests
     [Theory]
     [InlineData("redis://:p@ss@host:6379", "'redis://:***@host:6379'")]
     [InlineData("--from=rediss://user:pass@host", "rediss://user:***@host'")]
+    [InlineData("REDIS://:two words@host", "'REDIS://:***@host'")]
+    [InlineData("host,Password=it's secret", "'host,Password=***'")]
+    [InlineData("--redis-password=secret", "'--redis-password=***'. To pass")]
     [InlineData("redis://user@host:6379", "'redis://user@host:6379'")]
     public void Error_message_hides_the_password_of_a_misplaced_URL(string argument, string expected) =>
         Assert.Contains(expected, Printer.HidePasswords(GetParseError("import", "file", argument)), StringComparison.Ordinal);
@@ -69,6 +72,8 @@ public sealed class CommandLineTests
     [InlineData("Omit --prefix", "export", "file", "--salvage", "k", "--prefix", "p")]
     [InlineData("--salvage applies only to a file", "export", "redis://host", "--salvage", "k")]
     [InlineData("looks like an address", "export", "host:6379")]
+    [InlineData("looks like an address", "export", "host,password=x")]
+    [InlineData("looks like an address", "export", ":password@host")]
     [InlineData("looks like an address", "import", "host:6379,password=x")]
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]

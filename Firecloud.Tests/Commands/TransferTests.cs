@@ -69,13 +69,18 @@ public sealed class TransferTests
     [InlineData("\"count\":3", "\"count\":4")]
     [InlineData("\"count\":3}", "\"count\":3")]
     [InlineData("\"count\":3}", "\"count\":3}{}")]
-    [InlineData("value", "other")]
+    [InlineData("value", "version")]
+    [InlineData("value\":\"/wA=", "Value\":\"/wA=")]
+    [InlineData("\"/wA=\"", "t")]
     [InlineData("kvs", "members")]
     [InlineData("/wA=", "?")]
-    public Task EtcdSource_rejects_incomplete_or_invalid_output(string text, string replacement) =>
-        Assert.ThrowsAsync<BackupFileException>(() =>
+    public async Task EtcdSource_rejects_incomplete_or_invalid_output_without_quoting_values(string text, string replacement)
+    {
+        var error = await Assert.ThrowsAsync<BackupFileException>(() =>
             ReadEtcdAsync(EtcdOutput.Replace(text, replacement, StringComparison.Ordinal))
         );
+        Assert.DoesNotContain("eA==", error.Message, StringComparison.Ordinal);
+    }
 
     private static async Task<List<SourceRecord>> ReadEtcdAsync(string json) =>
         await new EtcdSource(new MemoryStream(Encoding.UTF8.GetBytes(json)), [.. "p/"u8], default).ReadAsync().ToListAsync();

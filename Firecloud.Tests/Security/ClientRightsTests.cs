@@ -7,6 +7,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
@@ -55,6 +56,27 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             await AssertDeniedAsync(() => operation("private"), "private is outside the key prefixes of user app");
         }
         Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
+    }
+
+    [Fact]
+    public async Task Transfer_does_not_treat_keys_outside_the_prefixes_as_absent()
+    {
+        var cluster = await ClusterView.FetchAsync(App, default);
+        await AssertDeniedAsync(() => ExportAsync(""), "may not read all keys");
+        await AssertDeniedAsync(() => ExportAsync("app"), "may not read all keys that start with app");
+        Assert.Equal(0, await ExportAsync("app:transfer"));
+
+        using var input = new MemoryStream([.. """{"key":"private","value":"v"}"""u8]);
+        var target = new ClusterKeys(App, cluster, default) { Prefixes = [] };
+        using var import = new Transfer(new LinesSource(input, cluster.Limits, default), target, default);
+        await import.CompareAsync(cluster.Limits, TimeProvider.System, null);
+        Assert.Equal(KeyStatus.Unsupported, Assert.Single(import.ReadFindings()).Status);
+
+        async Task<int> ExportAsync(string prefix)
+        {
+            var source = new ClusterKeys(App, cluster, default) { Prefixes = [Encoding.UTF8.GetBytes(prefix)], IsSource = true };
+            return await source.ReadAsync().CountAsync();
+        }
     }
 
     [Fact]

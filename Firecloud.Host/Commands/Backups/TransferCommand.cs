@@ -132,7 +132,8 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         }
     }
 
-    [GeneratedRegex(@"\A[^/\\]+:[0-9]{4,5}(?:,|(?:/[0-9]+)?\z)")]
+    // Matches HOST:PORT, a StackExchange.Redis connection string such as HOST,password=x, and [USER]:PASSWORD@HOST.
+    [GeneratedRegex(@"\A(?:[^/\\]+(?::[0-9]{4,5}(?:,|(?:/[0-9]+)?\z)|, *\w+=)|[^/\\:]*:[^/\\]*@)")]
     private static partial Regex ServerAddress();
 
     private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
