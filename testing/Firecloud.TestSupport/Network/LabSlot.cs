@@ -15,12 +15,16 @@ internal sealed class LabSlot : IAsyncDisposable
 {
     private const int Slots = 200;
 
+    // The whole machine shares the namespace names, so the location of their locks must not depend on TMPDIR. A run that missed
+    // the lock of another run would remove its namespaces as leftovers.
+    private const string LockDirectory = "/run/firecloud-lab";
+
     private readonly FileStream _lock;
 
     private LabSlot(int number, FileStream lockFile)
     {
         (Number, _lock) = (number, lockFile);
-        WorkDirectory = Path.Combine(Root, Text(number));
+        WorkDirectory = Path.Combine(Path.GetTempPath(), "firecloud-lab", Text(number));
     }
 
     /// <summary>Gets the reason why this process cannot create network namespaces, or null if none is known.</summary>
@@ -40,8 +44,6 @@ internal sealed class LabSlot : IAsyncDisposable
     /// <summary>Gets the address of this process on the bridge.</summary>
     public string HostAddress => Address(253);
 
-    private static string Root => Path.Combine(Path.GetTempPath(), "firecloud-lab");
-
     public string Namespace(int member) => $"fclab{Number}-{member}";
 
     /// <summary>Returns the name of the host-side interface of a node's veth pair.</summary>
@@ -53,11 +55,11 @@ internal sealed class LabSlot : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The maximum number of concurrent test runs is reached.</exception>
     public static async Task<LabSlot> AcquireAsync()
     {
-        Directory.CreateDirectory(Root);
+        Directory.CreateDirectory(LockDirectory);
         LabSlot? acquired = null;
         for (var number = 0; number < Slots; number++)
         {
-            var path = Path.Combine(Root, $"{Text(number)}.lock");
+            var path = Path.Combine(LockDirectory, $"{Text(number)}.lock");
             if (acquired is not null && !File.Exists(path))
                 continue;
             if (TryOpen(path) is not { } lockFile)
@@ -71,7 +73,7 @@ internal sealed class LabSlot : IAsyncDisposable
         }
         return acquired
             ?? throw new InvalidOperationException(
-                $"The limit of {Slots} concurrent test runs is reached (see the lock files in {Root}). Wait for a run to finish."
+                $"The limit of {Slots} concurrent test runs is reached (see {LockDirectory}). Wait for a run to finish."
             );
     }
 
