@@ -79,6 +79,13 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         var mayChooseCluster = Contains(node) && (ClusterId == 0 || (isOnlyNode && _everVerified.Contains(key)));
         if (mayChooseCluster && clusterId != 0 && clusterId != ClusterId)
         {
+            if (ClusterId != 0)
+            {
+                log.ReportError(
+                    $"The cluster at {node.Host}:{node.Port} was recreated, so this client now uses cluster {clusterId:x} "
+                        + $"instead of {ClusterId:x}. If the new cluster needs the earlier keys, restore a backup."
+                );
+            }
             ClusterId = clusterId;
             _verified.Clear();
             _everVerified.Clear();

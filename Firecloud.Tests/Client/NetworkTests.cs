@@ -200,7 +200,8 @@ public sealed class NetworkTests
         Member[] nodes = [new("a", 1), new("b", 1)];
         Address a = new("akka.udp", "firecloud", "a", 1),
             b = new("akka.udp", "firecloud", "b", 1);
-        var seeds = new SeedNodes(application.System, nodes, new ClientLog(NullLoggerFactory.Instance));
+        using var log = new RecordingLog();
+        var seeds = new SeedNodes(application.System, nodes, new ClientLog(log));
         seeds.OnDiscovered(new SeedDiscovered(0, nodes[0]));
         seeds.OnDiscovered(new SeedDiscovered(1, nodes[1]));
         Assert.True(seeds.Verify(b, clusterId: 0));
@@ -214,6 +215,8 @@ public sealed class NetworkTests
         Assert.False(seeds.Verify(a, clusterId: 9));
         Assert.True(seeds.Verify(a, clusterId: 9, isOnlyNode: true));
         Assert.False(seeds.Verify(b, clusterId: 7));
+        var (_, text) = Assert.Single(log.Messages, message => message.Text.Contains("recreated", StringComparison.Ordinal));
+        Assert.Contains("cluster 9 instead of 7", text, StringComparison.Ordinal);
     }
 
     [Fact]
