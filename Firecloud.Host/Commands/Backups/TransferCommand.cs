@@ -16,6 +16,10 @@ namespace Firecloud.Host.Commands.Backups;
 /// <param name="stop">A token that cancels the command.</param>
 internal sealed partial class TransferCommand(ParseResult parsed, string name, CancellationToken stop)
 {
+    private const string OtherFormats =
+        "For the output of etcdctl, add --etcd. For a backup, run 'firecloud restore'. "
+        + "For an RDB file, load it into a Redis server and import redis://HOST:PORT.";
+
     private static readonly Option<bool> Etcd = new("--etcd") { Description = "Read the output of etcdctl get -w json." };
     private static readonly Option<string?> Prefix = new("--prefix")
     {
@@ -109,7 +113,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             var (status, consequence, code) = HasStartedWriting
                 ? ("unknown", "All preceding keys were imported.", ExitCodes.Unknown)
                 : ("refused", "No keys were written.", ExitCodes.BadInput);
-            var hint = e.Line == 1 ? " For the output of etcdctl, add --etcd." : "";
+            var hint = e.Line == 1 ? $" {OtherFormats}" : "";
             return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}{hint}", _json, code);
         }
 
