@@ -191,7 +191,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             state = write.Results[0];
             if (state is { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 continue;
-            key.Reset(key.Read with { Chosen = state.Version }); // Record the new version, which normally comes from the lock.
+            key.SetNewVersion(state.Version);
             // A write that was executed but not applied has exceeded the shard owner's size limit, which may be lower than this
             // node's.
             _result = state is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }

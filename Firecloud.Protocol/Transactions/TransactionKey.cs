@@ -69,5 +69,8 @@ internal class TransactionKey(Key key, bool mayWrite)
         return Changes.Run(operation, maxValueBytes, WallMs);
     }
 
+    /// <summary>Records the version of a write that was committed without a lock, which normally supplies the version.</summary>
+    internal void SetNewVersion(RecordVersion version) => Read = Read with { Chosen = version };
+
     internal void Reset(in OperationResult read) => (Read, _changes) = (read, null);
 }

@@ -186,6 +186,11 @@ public sealed class PushTests
         await WaitForEventsAsync("c", "d");
         await ExpectAsync(client, "DEL a b;DEL c;DEL d", ":2", ":1", ":1");
         await WaitForEventsAsync("a", "b", "c", "d");
+        // Commands on a single key commit with a compare-and-set instead of a transaction.
+        await ExpectAsync(client, "MULTI;GET e;SET e 1;EXEC", "+OK", "+QUEUED", "+QUEUED", "[nil, +OK]");
+        await WaitForEventsAsync("e");
+        Assert.Equal("nil", await client.ExecuteAsync("EVAL", "redis.call('DEL', KEYS[1])", "1", "e"));
+        await WaitForEventsAsync("e");
         await watcher.ExecuteAsync("SET", "marker", "1");
         Assert.Equal(Invalidation("marker"), await client.ReadAsync());
 
