@@ -179,6 +179,7 @@ internal static class MemberChange
     {
         var steps = new List<string>();
         var initialSpareCount = CountSpareMembers(requested.Configuration.Votes, activeMembers);
+        var isEveryMemberActive = (requested.Configuration.Votes.AllMembers - activeMembers).IsEmpty;
         var record = requested;
         while (record.Goal is not null)
         {
@@ -197,9 +198,12 @@ internal static class MemberChange
             var spareCount = CountSpareMembers(record.Configuration.Votes, activeMembers - joining);
             if (spareCount == 0 && initialSpareCount > 0 && !isForced)
             {
+                var remedy = isEveryMemberActive
+                    ? "Move the master to another member or add a member"
+                    : "Restore the unreachable members";
                 return Reject(
                     $"In the intermediate configuration {record.Configuration}, the failure of any reachable member would stop the cluster. "
-                        + "Restore the unreachable members first, or use --force to continue anyway."
+                        + $"{remedy} first, or use --force to continue anyway."
                 );
             }
             steps.Add(

@@ -169,6 +169,7 @@ public class MemberChangeTests
         new[] { 0, 1, 2 },
         "the failure of any reachable member would stop the cluster"
     )]
+    [InlineData(MembershipCommand.Replace, "a:1", "e:1", new[] { 0, 1, 2, 3 }, "Move the master to another member")]
     public void Invalid_membership_command_is_rejected_with_a_reason(
         object command,
         string member,
