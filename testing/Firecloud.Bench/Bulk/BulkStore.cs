@@ -101,7 +101,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
 
     protected abstract Task<Sample> RestoreBackupAsync();
 
-    protected abstract Task<long> CountKeysAsync(long expected);
+    protected abstract Task<long> CountKeysAsync();
 
     protected abstract Task<byte[]?> GetAsync(int key);
 
@@ -228,7 +228,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
     {
         isDeleted ??= _ => false;
         var expected = written - Enumerable.Range(0, written).Count(isDeleted);
-        var actual = await CountKeysAsync(expected);
+        var actual = await CountKeysAsync();
         Require(actual == expected, $"The store has {actual} keys instead of {expected}.");
         for (var i = 0; i < SampledKeys; i++)
         {

@@ -111,7 +111,7 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
             await UntilLastKeyAsync(exists: true, stop);
         });
 
-    protected override async Task<long> CountKeysAsync(long expected) =>
+    protected override async Task<long> CountKeysAsync() =>
         (
             await ReadAsync(
                 _newest!,

@@ -167,7 +167,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             Options.Keys,
             limit,
             _ => RunCommandAsync(CreateCommand("delete-prefix", Prefix)),
-            async () => Options.Keys - await ScanKeysAsync(),
+            async () => Options.Keys - await CountKeysAsync(),
             countsAtRest: true
         );
         if (!sample.IsPartial)
@@ -264,9 +264,13 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
 
     protected override Task WriteBackupAsync() => RunCommandAsync(CreateCommand("backup", BackupFile));
 
-    // DBSIZE is much faster than a scan, but it can count a moved key twice, and some builds include internal records.
-    protected override async Task<long> CountKeysAsync(long expected) =>
-        (await ExecuteAsync("DBSIZE")).Number == expected ? expected : await ScanKeysAsync();
+    // DBSIZE is not used, because it can exceed the timeout of the client while moved shards are being erased.
+    protected override async Task<long> CountKeysAsync()
+    {
+        var scan = await Command.RunAsync(CreateCommand("scan", Prefix, "--count"), maxDuration: Options.Limit);
+        Require(scan.ExitCode == 0, scan.ToString());
+        return long.Parse(scan.Output, CultureInfo.InvariantCulture);
+    }
 
     protected override async Task<byte[]?> GetAsync(int key) => (await ExecuteAsync("GET", Data.KeyText(key))).Bytes;
 
@@ -415,13 +419,6 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     {
         var reply = await RespClient.ExecuteOnceAsync(_ports[0], command);
         return reply.IsError ? throw new InvalidOperationException($"{command[0]} failed: {reply.Text}") : reply;
-    }
-
-    private async Task<long> ScanKeysAsync()
-    {
-        var scan = await Command.RunAsync(CreateCommand("scan", Prefix, "--count"), maxDuration: Options.Limit);
-        Require(scan.ExitCode == 0, scan.ToString());
-        return long.Parse(scan.Output, CultureInfo.InvariantCulture);
     }
 
     private async Task<long> CountRecordsAsync(int node) => (await GetStatusAsync(node))?.Records ?? 0;
