@@ -83,7 +83,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using var client = await cluster.ConnectAsync(3);
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         await cluster.PartitionAsync([3], [0, 1, 2]);
-        await cluster.UntilAsync(3, s => !s.Serving);
+        await cluster.UntilAsync(3, s => s.VotesReachable == 1);
         foreach (
             var command in new[]
             {
