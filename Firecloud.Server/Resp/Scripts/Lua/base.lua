@@ -89,6 +89,18 @@ end
 lib.fail, lib.bad_argument, lib.truncate, lib.number_to_text = fail, bad_argument, truncate, number_to_text
 lib.check_string, lib.check_number, lib.check_integer = check_string, check_number, check_integer
 
+-- A script's metatable is never installed, because finalizers, weak tables and chains of callable tables would run without a
+-- time limit. The installed metatable refers to it, and has functions that look up the script's metamethods on each use.
+local function get_script_metatable(value)
+  local installed = type(value) == "table" and debug.getmetatable(value)
+  return installed and installed.script_metatable or nil
+end
+
+local function get_metamethod(value, event)
+  local meta = get_script_metatable(value)
+  return meta and rawget(meta, event)
+end
+
 -- Concatenation. The host rewrites `a .. b` as `a .. join .. b`, so that this metamethod formats the numbers. The operator is
 -- right-associative, so the metamethod first receives (join, b) and then (a, join).
 local join, right_operand = {}, nil
@@ -105,29 +117,72 @@ local function concatenate(left, right)
   if is_left_text and (right_kind == "string" or right_kind == "number") then
     return check_string(left) .. check_string(right)
   end
-  local meta = debug.getmetatable(left_kind == "table" and left or right)
-  if meta and meta.concat then return meta.concat(left, right) end
+  local method = get_metamethod(left, "__concat") or get_metamethod(right, "__concat")
+  if method then return method(left, right) end
   fail("attempt to concatenate a " .. (is_left_text and right_kind or left_kind) .. " value")
 end
 
 setmetatable(join, { __concat = concatenate, __newindex = reject_write, __metatable = false })
 
-function lib.reset() right_operand = nil end
+-- Strings are converted to floating-point numbers in arithmetic.
+local arithmetic = {}
+for event, apply in pairs({
+  __add = function(a, b) return a + b end,
+  __sub = function(a, b) return a - b end,
+  __mul = function(a, b) return a * b end,
+  __div = function(a, b) return a / b end,
+  __mod = function(a, b) return a % b end,
+  __pow = function(a, b) return a ^ b end,
+  __unm = function(a) return -a end,
+}) do
+  arithmetic[event] = function(left, right)
+    local a, b = to_number(left), to_number(right)
+    if a and b then return apply(a, b) end
+    local method = get_metamethod(left, event) or get_metamethod(right, event)
+    if method then return method(left, right) end
+    fail("attempt to perform arithmetic on a " .. type(a and right or left) .. " value")
+  end
+end
 
--- The base library.
-local FUNCTION_EVENTS = {
-  "__add", "__sub", "__mul", "__div", "__mod", "__pow", "__unm", "__eq", "__lt", "__le", "__call", "__tostring",
-}
+local function add_arithmetic(meta)
+  for event, method in next, arithmetic do meta[event] = method end
+  return meta
+end
+
+-- Lua 5.1 uses a metamethod for a comparison only if both operands have the same one.
+local function get_comparison(left, right, event)
+  local method = get_metamethod(left, event)
+  return rawequal(method, get_metamethod(right, event)) and method
+end
+
+local function reject_comparison(left, right)
+  if type(left) == type(right) then fail("attempt to compare two table values") end
+  fail(format("attempt to compare %s with %s", type(left), type(right)))
+end
+
+local function equals(left, right) return (get_comparison(left, right, "__eq") or rawequal)(left, right) end
+local function less_than(left, right) return (get_comparison(left, right, "__lt") or reject_comparison)(left, right) end
+
+local function less_or_equal(left, right)
+  local method = get_comparison(left, right, "__le")
+  if method then return method(left, right) end
+  return not (get_comparison(left, right, "__lt") or reject_comparison(left, right))(right, left)
+end
+
+local function call(object, ...)
+  local method = get_metamethod(object, "__call")
+  if type(method) ~= "function" then fail("attempt to call a table value") end
+  return method(object, ...)
+end
 
 -- Lua would follow a whole chain of __index or __newindex tables in one instruction, so these functions follow it instead.
 local MAX_CHAIN_LENGTH = 100
 
 local function read_inherited(object, key)
   for _ = 1, MAX_CHAIN_LENGTH do
-    local copy = type(object) == "table" and debug.getmetatable(object)
-    if not (copy and copy.meta) or rawget(object, key) ~= nil then return object[key] end
-    -- The constructor of a class often sets __index after it has set the metatable.
-    local parent = copy.index or rawget(copy.meta, "__index")
+    local meta = get_script_metatable(object)
+    if not meta or rawget(object, key) ~= nil then return object[key] end
+    local parent = rawget(meta, "__index")
     if parent == nil then return nil end
     if type(parent) == "function" then return parent(object, key) end
     object = parent
@@ -137,41 +192,48 @@ end
 
 local function write_inherited(object, key, value)
   for _ = 1, MAX_CHAIN_LENGTH do
-    local copy = type(object) == "table" and debug.getmetatable(object)
-    if not (copy and copy.newindex) or rawget(object, key) ~= nil then
+    local meta = get_script_metatable(object)
+    if not meta or rawget(object, key) ~= nil then
       object[key] = value
       return
     end
-    if type(copy.newindex) == "function" then return copy.newindex(object, key, value) end
-    object = copy.newindex
+    local parent = rawget(meta, "__newindex")
+    if parent == nil then return rawset(object, key, value) end
+    if type(parent) == "function" then return parent(object, key, value) end
+    object = parent
   end
   fail("'__newindex' chain too long; possible loop")
 end
 
--- The metamethods are copied, so that a script cannot add others later. Finalizers, weak tables and chains of callable tables
--- would run without a time limit.
+local last_installed
+
+function lib.reset() right_operand, last_installed = nil, nil end
+
+-- The base library.
 function globals.setmetatable(object, meta)
   check_writable(object, 1, "setmetatable")
-  local old = debug.getmetatable(object)
-  if old and old.is_protected then fail("cannot change a protected metatable") end
+  if get_metamethod(object, "__metatable") ~= nil then fail("cannot change a protected metatable") end
   if meta == nil then return debug.setmetatable(object, nil) end
   if type(meta) ~= "table" then bad_argument(2, "setmetatable", "nil or table expected") end
-  local copy = { index = rawget(meta, "__index"), newindex = rawget(meta, "__newindex"), meta = meta, __metatable = meta }
-  copy.__index, copy.__newindex = read_inherited, copy.newindex and write_inherited or nil
-  if rawget(meta, "__metatable") ~= nil then copy.__metatable, copy.is_protected = rawget(meta, "__metatable"), true end
-  if type(rawget(meta, "__concat")) == "function" then copy.concat = rawget(meta, "__concat") end
-  for _, event in ipairs(FUNCTION_EVENTS) do
-    if type(rawget(meta, event)) == "function" then copy[event] = rawget(meta, event) end
+  -- Objects of one class are usually created in a row, and can then share the installed metatable.
+  if not (last_installed and rawequal(last_installed.script_metatable, meta)) then
+    last_installed = add_arithmetic({
+      script_metatable = meta, __index = read_inherited, __newindex = write_inherited, __call = call,
+      __eq = equals, __lt = less_than, __le = less_or_equal,
+    })
   end
-  return debug.setmetatable(object, copy)
+  return debug.setmetatable(object, last_installed)
+end
+
+function globals.getmetatable(value)
+  local substitute = get_metamethod(value, "__metatable")
+  if substitute ~= nil then return substitute end
+  return get_script_metatable(value) or getmetatable(value)
 end
 
 function globals.tostring(value)
-  local kind = type(value)
-  if kind == "number" then return number_to_text(value) end
-  local meta = kind == "table" and debug.getmetatable(value)
-  if meta and meta.__tostring then return (meta.__tostring(value)) end
-  return tostring(value)
+  if type(value) == "number" then return number_to_text(value) end
+  return ((get_metamethod(value, "__tostring") or tostring)(value))
 end
 
 function globals.tonumber(value, base)
@@ -208,7 +270,7 @@ function globals.collectgarbage(option)
   return option == "step" or 0.0
 end
 
-globals.assert, globals.error, globals.getmetatable = assert, error, getmetatable
+globals.assert, globals.error = assert, error
 globals.next, globals.rawequal, globals.type, globals._VERSION = next, rawequal, type, "Lua 5.1"
 
 -- The string library. The functions that use patterns are in patterns.lua.
@@ -292,24 +354,7 @@ function lib.escape(text, class, replacements)
   return concat(pieces)
 end
 
--- Strings are converted to floating-point numbers in arithmetic.
-local string_meta = { __index = strings, __metatable = false }
-for event, apply in pairs({
-  __add = function(a, b) return a + b end,
-  __sub = function(a, b) return a - b end,
-  __mul = function(a, b) return a * b end,
-  __div = function(a, b) return a / b end,
-  __mod = function(a, b) return a % b end,
-  __pow = function(a, b) return a ^ b end,
-  __unm = function(a) return -a end,
-}) do
-  string_meta[event] = function(left, right)
-    local a, b = to_number(left), to_number(right)
-    if a and b then return apply(a, b) end
-    fail("attempt to perform arithmetic on a " .. type(a and right or left) .. " value")
-  end
-end
-debug.setmetatable("", string_meta)
+debug.setmetatable("", add_arithmetic({ __index = strings, __metatable = false }))
 
 -- The table library. A sparse table can have any length, so even the loops of insert and remove must be interruptible.
 local tables = {}

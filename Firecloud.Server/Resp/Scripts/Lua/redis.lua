@@ -247,6 +247,7 @@ return function(script, hash, keys, arguments, protocol)
   globals.KEYS, globals.ARGV, lib.returned = keys, arguments, {}
   local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.returned)
   globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
+  lib.reset() -- An idle interpreter must not retain the script's data.
   if not succeeded then result = describe(result, hash) end
   return encode(result, 1)
 end
