@@ -9,7 +9,7 @@ namespace Firecloud.Client.Backup;
 /// cluster that the data came from. See "Epoch jumps" in docs/internals/protocol.md.
 /// </summary>
 /// <param name="client">A client of the target cluster.</param>
-/// <param name="savedAt">The time at which the data was saved, or null if that is unknown.</param>
+/// <param name="savedAt">The time at which the data was saved, or null for an import.</param>
 internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? savedAt)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
@@ -19,6 +19,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     private readonly DateTimeOffset _startedAt = client.Time.GetUtcNow();
     private long _raisedEpoch;
     private bool _mayHaveChanged;
+    private bool? _hadKeys;
 
     /// <summary>
     /// Raises the target cluster's epoch. After the task completes, every new write gets a higher version than any version of the
@@ -59,7 +60,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     private static FirecloudRefusedException CreateError(long epoch, string? reason) =>
         new(
             $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
-                + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
+                + "Use --ignore-versions if the data comes from this cluster, or if no client relies on its tokens or versions."
         );
 
     // Raises each cell's epoch until a single range read confirms that all shards have reached the new epoch. Cells without data
@@ -69,6 +70,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         var (reader, clock) = (new RangeScanReader(client), Stopwatch.StartNew());
         while (await GetLowestEpochAsync().ConfigureAwait(false) is var lowest && lowest < epoch)
         {
+            if (savedAt is null)
+                await ThrowIfAheadOfRestoresAsync(epoch, reader, cancellationToken).ConfigureAwait(false);
             try
             {
                 var home = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
@@ -95,6 +98,27 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             {
                 throw CreateError(epoch, e.Message);
             }
+        }
+    }
+
+    // A restore of an earlier backup cannot know about this import, and is only certain to exceed the epoch that the clock gives.
+    // An import must therefore not raise a cluster that is in use any further.
+    private async Task ThrowIfAheadOfRestoresAsync(uint epoch, RangeScanReader reader, CancellationToken cancellationToken)
+    {
+        _hadKeys ??= await reader
+            .ReadAsync(withValues: false, cancellationToken)
+            .AnyAsync(cancellationToken)
+            .ConfigureAwait(false);
+        var nowMs = _startedAt.ToUnixTimeMilliseconds();
+        var secondsAhead = epoch - Epochs.AfterRestore(Epochs.First, nowMs, nowMs);
+        if (_hadKeys is true && secondsAhead > 0)
+        {
+            throw CreateError(
+                epoch,
+                "The cluster already has keys. If its epoch were raised this far, restoring one of its earlier backups could "
+                    + "make fencing tokens decrease. Import into an empty cluster, or retry after "
+                    + $"{_startedAt.AddSeconds(secondsAhead):u}."
+            );
         }
     }
 

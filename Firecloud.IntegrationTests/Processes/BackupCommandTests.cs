@@ -58,7 +58,9 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             lines.Output,
             StringComparison.Ordinal
         );
-        await node.Client.DeleteAsync("key 7");
+        Assert.Contains("already has keys", (await RunAsync(3, lines.Output, ["import", "-"])).Errors, StringComparison.Ordinal);
+        for (var i = 0; i < 50; i++)
+            await node.Client.DeleteAsync($"key {i}");
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
         Assert.Contains("Imported 50 lines", imported.Output, StringComparison.Ordinal);
         Assert.Equal("välue 7", (await node.Client.GetAsync("key 7"))!.Text);

@@ -79,6 +79,32 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
+    public async Task Import_is_refused_when_a_restore_of_an_earlier_backup_would_then_issue_lower_tokens()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = FirecloudClient.For(cluster.System(0));
+        await client.PutAsync("key", "value");
+        var backup = await FirecloudBackup.BackupAsync(client, _directory);
+        await ExportAndImportAsync();
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(ExportAndImportAsync);
+        Assert.Contains("already has keys", refused.Message, StringComparison.Ordinal);
+        var lastVersion = await client.PutAsync("key", "value");
+
+        await using var replacement = await InProcessCluster.StartAsync([1]);
+        await using var restored = FirecloudClient.For(replacement.System(0));
+        await FirecloudBackup.RestoreAsync(restored, backup.File);
+        Assert.True(await restored.PutAsync("key", "value") > lastVersion, "The restored cluster issued a lower version.");
+
+        async Task ExportAndImportAsync()
+        {
+            using var lines = new MemoryStream();
+            await FirecloudLines.ExportAsync(client, lines);
+            lines.Position = 0;
+            await FirecloudLines.ImportAsync(client, lines);
+        }
+    }
+
+    [Fact]
     public async Task Restore_is_refused_when_the_backup_has_already_reached_the_maximum_epoch()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
@@ -109,6 +135,7 @@ public sealed class RestoreFencingTests : IDisposable
 
         using var lines = new MemoryStream();
         await FirecloudLines.ExportAsync(client, lines);
+        await client.DeleteAsync("key");
         lines.Position = 0;
         await FirecloudLines.ImportAsync(client, lines);
         var imported = (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch;
@@ -116,6 +143,11 @@ public sealed class RestoreFencingTests : IDisposable
             imported >= restored + Epochs.RestoreJump,
             $"The import raised the epoch only from {restored} to {imported}."
         );
+
+        // The import can be repeated, although the cluster now has keys.
+        lines.Position = 0;
+        await FirecloudLines.ImportAsync(client, lines);
+        Assert.Equal(imported, (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch);
     }
 
     // Acquires the lock and asserts that its fencing token is higher than previousToken. Uses a new client, so that state cached
