@@ -45,8 +45,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         var intact = 0L;
         await foreach (var entry in ReadIntactEntriesAsync(record).ConfigureAwait(false))
         {
-            entries.Write(entry.Key);
-            entries.Write(entry.Value);
+            entries.WriteEntry(entry);
             intact++;
         }
         // A write replaces pages, which garbage collection then deletes. Their elements would wrongly appear to be lost.
@@ -54,7 +53,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
             throw Refuse("was written meanwhile. Stop its writers, and try again.");
         if (intact == 0)
             throw Refuse("has no intact element. Delete it, or restore it from a backup.");
-        foreach (var chunk in new Chunks(record, intact).Add(EntrySorter.ReadEntries(entries)))
+        foreach (var chunk in new Chunks(record, intact).Add(entries.ReadEntries()))
             yield return chunk;
         onCounted(intact, TreeRoot.GetCount(record.Value));
 

@@ -28,7 +28,7 @@ internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
         _items.Sort();
         var last = _items.Select(item => item.Entry);
         TreeEntry? previous = null;
-        foreach (var entry in _runs.Count == 0 ? last : Merge([.. _runs.Select(ReadEntries), last]))
+        foreach (var entry in _runs.Count == 0 ? last : Merge([.. _runs.Select(run => run.ReadEntries()), last]))
         {
             if (previous is not { } other || !other.Key.AsSpan().SequenceEqual(entry.Key))
                 yield return entry;
@@ -37,10 +37,6 @@ internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
     }
 
     public void Dispose() => _runs.ForEach(run => run.Dispose());
-
-    /// <summary>Reads a spool to which the key and then the value of each entry were written.</summary>
-    public static IEnumerable<TreeEntry> ReadEntries(Spool spool) =>
-        spool.Read().Chunk(2).Select(pair => new TreeEntry(pair[0], pair[1]));
 
     private static IEnumerable<TreeEntry> Merge(IEnumerable<TreeEntry>[] runs)
     {
@@ -65,10 +61,7 @@ internal sealed class EntrySorter(int maxRunBytes = 16 << 20) : IDisposable
         _items.Sort();
         _runs.Add(new Spool());
         foreach (var (entry, _) in _items)
-        {
-            _runs[^1].Write(entry.Key);
-            _runs[^1].Write(entry.Value);
-        }
+            _runs[^1].WriteEntry(entry);
         _items.Clear();
         _bytes = 0;
     }

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Client.Backup;
 
 /// <summary>
@@ -47,6 +49,15 @@ internal sealed class Spool : IDisposable
             yield return item;
         }
     }
+
+    public void WriteEntry(TreeEntry entry)
+    {
+        Write(entry.Key);
+        Write(entry.Value);
+    }
+
+    /// <summary>Reads a spool that was written only with <see cref="WriteEntry"/>.</summary>
+    public IEnumerable<TreeEntry> ReadEntries() => Read().Chunk(2).Select(pair => new TreeEntry(pair[0], pair[1]));
 
     public void Dispose()
     {
