@@ -176,8 +176,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         );
     }
 
-    // Selects the shards whose garbage this node collects: those for which it is the preferred owner, either among all responsive
-    // members or among those with free space. A member with a full disk stores no new pages, so it cannot find all garbage.
+    // Selects the shards in which this node collects garbage. Each shard is collected by its preferred owner among the responsive
+    // members. If that member's disk is full, it lacks the newest pages, so the preferred member with free space collects too.
     private Predicate<int> GetShardFilter()
     {
         var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);

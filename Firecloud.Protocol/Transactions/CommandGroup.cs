@@ -17,7 +17,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
-    // Waiting for B-tree pages extends MaxEvaluationMs by up to this much, because one fetch serves the whole batch.
+    // Up to this much time spent waiting for B-tree pages does not count toward MaxEvaluationMs. Later commands of the batch
+    // reuse the pages, so a fetch should not end the batch early.
     private const int MaxPageWaitMs = 100;
 
     // A transaction gets one additional timeout period for each multiple of this many keys.

@@ -38,7 +38,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void WatchCoverage_delays_its_full_read_until_both_cells_have_confirmed_the_start_of_the_first_move()
+    public void Watch_reports_no_changes_in_a_moving_shard_until_both_cells_have_confirmed_the_move()
     {
         var coverage = StartWatch(map: null);
         coverage.OnResponse(0, Fingerprint(Sealed, 0), hasGap: false);

@@ -72,7 +72,7 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Importing_shard_redirects_a_quorum_read_of_a_missing_key_and_reads_before_it_writes()
+    public void Importing_shard_does_not_assume_that_a_missing_key_is_absent()
     {
         _target.Submit(1, Operation.Get, MovedKey);
         _target.DeliverAll();
