@@ -1,3 +1,6 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Client.Transactions;
+
 namespace Firecloud.Client;
 
 /// <summary>Provides shorter forms of common <see cref="IFirecloudClient"/> operations.</summary>
@@ -56,6 +59,33 @@ public static class FirecloudClientExtensions
     }
 
     /// <inheritdoc cref="TransactAsync(IFirecloudClient, Func{ITransaction, Task}, CancellationToken)"/>
+    [OverloadResolutionPriority(-1)] // An async lambda would otherwise be ambiguous between Task and ValueTask.
+    public static Task TransactAsync(
+        this IFirecloudClient client,
+        Func<ITransaction, ValueTask> body,
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(body);
+        return client.TransactAsync(transaction => body(transaction).AsTask(), cancellationToken);
+    }
+
+    /// <inheritdoc cref="IFirecloudClient.TransactAsync"/>
+    [OverloadResolutionPriority(-1)]
+    public static Task<T> TransactAsync<T>(
+        this IFirecloudClient client,
+        Func<ITransaction, ValueTask<T>> body,
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(body);
+        return client.TransactAsync(transaction => body(transaction).AsTask(), cancellationToken);
+    }
+
+    /// <summary>Runs a synchronous function that only writes, and commits its writes atomically.</summary>
+    /// <exception cref="InvalidOperationException">The function is async void, or it reads. Nothing was written.</exception>
+    /// <inheritdoc cref="TransactAsync(IFirecloudClient, Func{ITransaction, Task}, CancellationToken)"/>
+    [OverloadResolutionPriority(-2)]
     public static Task TransactAsync(
         this IFirecloudClient client,
         Action<ITransaction> body,
@@ -66,7 +96,7 @@ public static class FirecloudClientExtensions
         return client.TransactAsync(
             transaction =>
             {
-                body(transaction);
+                WriteOnlyTransaction.Run(transaction, body);
                 return Task.FromResult(true);
             },
             cancellationToken

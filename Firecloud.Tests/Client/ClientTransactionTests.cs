@@ -100,6 +100,44 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         Assert.Throws<InvalidOperationException>(() => ended.Delete(A));
     }
 
+    [Fact]
+    public async Task TransactAsync_awaits_a_function_that_returns_a_ValueTask()
+    {
+        var client = GetClient(remote: true);
+        await client.TransactAsync(tx => PutLaterAsync(tx, A));
+        Assert.Equal(7, await client.TransactAsync(tx => PutAndReturnAsync(tx)));
+        Assert.All(await client.SnapshotAsync([A, B]), Assert.NotNull);
+
+        static async ValueTask PutLaterAsync(ITransaction tx, StoreKey key)
+        {
+            await tx.GetAsync(key);
+            tx.Put(key, "value");
+        }
+
+        async ValueTask<int> PutAndReturnAsync(ITransaction tx)
+        {
+            await PutLaterAsync(tx, B);
+            return 7;
+        }
+    }
+
+    [Fact]
+    public async Task TransactAsync_writes_nothing_when_an_asynchronous_function_returns_no_task()
+    {
+        var client = GetClient(remote: true);
+        Action<ITransaction>[] functions = [tx => _ = MoveAsync(tx), async tx => await MoveAsync(tx)];
+        foreach (var function in functions)
+            await Assert.ThrowsAsync<InvalidOperationException>(() => client.TransactAsync(function));
+        Assert.All(await client.SnapshotAsync([A, B]), Assert.Null);
+
+        async Task MoveAsync(ITransaction tx)
+        {
+            tx.Put(A, "debit");
+            await tx.GetAsync(B);
+            tx.Put(B, "credit");
+        }
+    }
+
     [Theory, MemberData(nameof(Clients))]
     public async Task Transactions_write_nothing_when_they_exceed_a_limit_or_an_operation_fails(bool remote)
     {
