@@ -140,7 +140,7 @@ for event, apply in pairs({
     if a and b then return apply(a, b) end
     local method = get_metamethod(left, event) or get_metamethod(right, event)
     if method then return method(left, right) end
-    fail("attempt to perform arithmetic on a " .. type(a and right or left) .. " value")
+    fail("attempt to perform arithmetic on a " .. (a and type(right) or type(left)) .. " value")
   end
 end
 
