@@ -177,10 +177,12 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         if (issued.Command is MemberRequest or CellRequest)
         {
             _changes.OnTick(HealthyMembers);
+            var view = _membershipView;
+            var requirement = new ClusterIdRequirement(_node.ClusterId, view?.InitialStoreIds.Count ?? 0, view?.Declaring ?? []);
             if (issued.Command is MemberRequest request)
-                _changes.Execute(request, Respond);
+                _changes.Execute(request, requirement, Respond);
             else
-                _changes.Execute((CellRequest)issued.Command, _membershipView?.Declaring ?? [], Respond);
+                _changes.Execute((CellRequest)issued.Command, requirement, Respond);
             return;
         }
         Context

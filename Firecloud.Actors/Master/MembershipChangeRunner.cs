@@ -122,32 +122,31 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
 
     /// <summary>Executes a membership command from an operator.</summary>
     /// <param name="request">The membership command to execute.</param>
+    /// <param name="requirement">The check of the members' <c>firecloud.cluster-id</c> settings.</param>
     /// <param name="onReply">A callback that receives the reply to the command.</param>
-    public void Execute(MemberRequest request, Action<AdminReply> onReply)
+    public void Execute(MemberRequest request, ClusterIdRequirement requirement, Action<AdminReply> onReply)
     {
         var hasAddress = request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move;
         Execute(
             hasAddress ? [request.Address] : [],
             request.IsDryRun,
-            latest => MemberChange.Plan(latest, request, _healthyMembers),
+            latest => requirement.CheckMemberChange(MemberChange.Plan(latest, request, _healthyMembers)),
             onReply
         );
     }
 
     /// <summary>Executes a command that changes the cluster map.</summary>
     /// <param name="request">The command to execute.</param>
-    /// <param name="declaring">The members that have <c>firecloud.cluster-id</c> set to this cluster's ID.</param>
+    /// <param name="requirement">The check of the members' <c>firecloud.cluster-id</c> settings.</param>
     /// <param name="onReply">A callback that receives the reply to the command.</param>
-    public void Execute(CellRequest request, MemberSet declaring, Action<AdminReply> onReply) =>
+    public void Execute(CellRequest request, ClusterIdRequirement requirement, Action<AdminReply> onReply) =>
         Execute(
             [.. request.Members.Select(m => m.ToString())],
             request.IsDryRun,
             latest =>
             {
                 var planned = CellChange.Plan(latest, request, _node.ClusterId);
-                return request.Command == CellCommand.Add && planned.Record is { } next
-                    ? CellChange.RequireDeclaredClusterId(next.Configuration, declaring) ?? planned
-                    : planned;
+                return request.Command == CellCommand.Add ? requirement.CheckNewCell(planned) : planned;
             },
             onReply
         );

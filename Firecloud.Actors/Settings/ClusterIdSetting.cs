@@ -11,7 +11,7 @@ internal static class ClusterIdSetting
     public static ulong Read(ConfigReader reader) =>
         reader.ReadString("cluster-id") is not { Length: > 0 } text ? 0
         : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
-        : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'firecloud cell add' prints.");
+        : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'cell add' or 'member add' prints.");
 
     /// <summary>Returns an error if the configured cluster ID conflicts with the node's state, and otherwise null.</summary>
     /// <param name="declared">The configured cluster ID, or 0 if the setting is empty.</param>

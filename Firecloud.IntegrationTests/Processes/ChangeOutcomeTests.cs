@@ -39,9 +39,9 @@ public sealed class ChangeOutcomeTests
     [Fact]
     public async Task MemberAdd_reports_an_unknown_outcome_when_another_operator_aborts_the_change()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1], spares: 1);
-        var add = Command.RunAsync(Command.Host("member", "add", cluster.GetEndpoint(1), "--node", cluster.GetEndpoint(0)));
-        await cluster.UntilAsync(0, s => s is { Members.Count: 2, Serving: true });
+        await using var cluster = await InProcessCluster.StartAsync([1, 1], spares: 1);
+        var add = Command.RunAsync(Command.Host("member", "add", cluster.GetEndpoint(2), "--node", cluster.GetEndpoint(0)));
+        await cluster.UntilAsync(0, s => s is { Members.Count: 3, Serving: true });
         var abort = await Command.RunAsync(Command.Host("member", "abort", "--node", cluster.GetEndpoint(0)));
         Assert.True(abort.ExitCode == 0, $"{abort}");
         var run = await add;
@@ -69,7 +69,7 @@ public sealed class ChangeOutcomeTests
     [Fact]
     public async Task Membership_commands_reject_an_invalid_or_non_canonical_address()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1]);
         var member = cluster.GetEndpoint(0);
         var respelled = member.Replace(":", ":0", StringComparison.Ordinal);
         foreach (var address in (string[])[respelled, "a:+1", "http://a:1", "a :1", "a\nforged:1", "a\u202e:1"])

@@ -42,21 +42,6 @@ internal static class CellChange
         return next is null ? Refuse(message) : new PlannedChange(MapChange.Apply(record, next, rules), message);
     }
 
-    /// <summary>
-    /// Returns null if every member of cell 0 has <c>firecloud.cluster-id</c> set, and otherwise a refusal to add the new cell.
-    /// Without that setting, the members would bootstrap a second cluster if they all lost their data.
-    /// </summary>
-    /// <param name="next">The configuration that results from the addition.</param>
-    /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>
-    public static PlannedChange? RequireDeclaredClusterId(Configuration next, MemberSet declaring) =>
-        next.Votes.AllMembers - declaring is { IsEmpty: false } missing
-            ? Refuse(
-                $"Add the line firecloud.cluster-id = \"{next.Placement.Map.ClusterId:x}\" to the configuration file of every "
-                    + "member of cell 0, and repeat the command. No restart is needed. Without it, members that lose their data "
-                    + $"would start a second cluster. Not confirmed by: {string.Join(", ", missing.Select(m => next.Members[m]))}."
-            )
-            : null;
-
     private static PlannedChange Resume(ConfigurationRecord record, CellRequest request, Rules rules)
     {
         var (own, restores) = (record.Configuration.Placement, request.Command == CellCommand.StartRestore);

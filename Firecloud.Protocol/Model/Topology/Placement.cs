@@ -89,7 +89,8 @@ internal sealed record Placement(int Cell, ClusterMap Map)
             { Status: PlacementStatus.Active } => $"Cell {Cell} is being restored. If the restore was interrupted, "
                 + $"repeat 'firecloud restore --cell {Cell} FILE'.",
             { Cell: 0 } when !OtherCells.Any() => "Cell 0 has lost state and waits for the map of another cell. Start the other "
-                + "cells. If the cluster has none, run 'firecloud cell accept-loss 0 --only-cell'.",
+                + "cells. If the cluster has members that firecloud.members omits, list them there and restart this node with an "
+                + "empty data directory. If it has no other cells or members, run 'firecloud cell accept-loss 0 --only-cell'.",
             _ =>
                 $"Cell {Cell} waits for the maps of all other cells. Run 'firecloud cell list', and start any cell that is down.",
         };
