@@ -37,9 +37,9 @@ internal sealed record ClusterIdRequirement(ulong ClusterId, int InitialMembers,
         var id = configuration.Placement.Map.ClusterId is not 0 and var mapId ? mapId : ClusterId;
         return new PlannedChange(
             null,
-            $"Add the line firecloud.cluster-id = \"{id:x}\" to the configuration file of every current and new member of cell 0, "
-                + "and repeat the command. No restart is needed. Without it, members that lose their data would start a second "
-                + $"cluster. Not confirmed by: {string.Join(", ", missing.Select(m => configuration.Members[m]))}. "
+            $"Add the line firecloud.cluster-id = \"{id:x}\" to the configuration file of every current and new member of "
+                + "cell 0, and repeat the command. No restart is needed. Without it, members that lose their data would start a "
+                + $"second cluster. Not confirmed by: {string.Join(", ", missing.Select(m => configuration.Members[m]))}. "
                 + "Nothing was changed."
         );
     }
