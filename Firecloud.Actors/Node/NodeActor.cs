@@ -276,7 +276,8 @@ internal sealed class NodeActor : UntypedActor
             .GetLogger()
             .Error(
                 "F207 {Member} is no longer a member of this cluster, so the node is shutting down. The current configuration is {Configuration}. To rejoin, run "
-                    + "'firecloud member add' and start the node with an empty data directory instead of {DataDirectory}.",
+                    + "'firecloud member add' unless that configuration lists the node, and start the node with an empty data "
+                    + "directory instead of {DataDirectory}.",
                 _node.GetMemberAddress(_node.Self),
                 record.Configuration,
                 _node.Settings.Storage.DataDirectory

@@ -102,6 +102,15 @@ internal sealed class Recovery : IBulkTask
     /// <summary>Gets the other members that have responded recently.</summary>
     public MemberSet RespondingMembers => OtherMembersWhere(i => _requestsWithoutResponse[i] <= MaxRequestsWithoutResponse);
 
+    /// <summary>
+    /// Gets the members whose data a completed forced recovery has given up. The set is empty if a quorum has sent its data, and
+    /// also if the cluster cannot serve without one of the missing members.
+    /// </summary>
+    public MemberSet DiscardedMembers =>
+        !_configuration.Votes.IsQuorum(_watermarkSenders) && _configuration.Votes.IsQuorum(_watermarkSenders.With(_self))
+            ? _configuration.Votes.AllMembers - _watermarkSenders.With(_self)
+            : [];
+
     private MemberSet Sources => OtherMembersWhere(i => _sourceIncarnations[i] is not null);
 
     /// <summary>Starts the recovery by sending an incarnation request to every other member.</summary>

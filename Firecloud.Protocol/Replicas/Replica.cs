@@ -548,10 +548,12 @@ internal sealed class Replica
             return;
         MarkStoreComplete(new RecoveryCompleted(completed.RecordsCopied, completed.Incarnation));
         Recovery = null;
-        if (completed.IsForced)
-            OnConfigurationCommitted(
-                ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules)
-            );
+        if (!completed.IsForced)
+            return;
+        // A discarded store must not return, because its records would undo later deletes of keys that the cluster lacks. A
+        // reachable member that has sent no data is recovering too.
+        var next = ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules);
+        OnConfigurationCommitted(next.WithNewStores(completed.DiscardedMembers - _view.Reachable));
     }
 
     private void DrainOutbox(List<(int Member, object Message)> outbox)

@@ -13,7 +13,6 @@ namespace Firecloud.Tests.MultiNode;
 /// <summary>Tests membership changes in a running cluster (see reconfiguration in docs/internals/protocol.md).</summary>
 public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
-    private const int RemovedExitCode = 69;
     private const string WithEventFilters = """
         akka { loglevel = ERROR, loggers = ["Akka.TestKit.TestEventListener, Akka.TestKit"] }
         """;
@@ -182,9 +181,4 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
 
     private async Task<VotingState> NextStateAsync(int node) =>
         (await Probe(node).FishForMessageAsync<VotingStateChanged>(_ => true, Timeout)).State;
-
-    private Task AwaitShutdownAfterRemovalAsync(int node) =>
-        EventuallyAsync(() =>
-            Assert.Equal(RemovedExitCode, CoordinatedShutdown.Get(Cluster.System(node)).ShutdownReason?.ExitCode)
-        );
 }

@@ -40,6 +40,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>The request timeout in milliseconds for a node that has a quorum. It includes time for a failover.</summary>
     protected const int RequestTimeoutMs = 5000;
 
+    private const int RemovedExitCode = 69;
+
     /// <summary>Settings that disable failure detection and failover for the duration of a test.</summary>
     protected const string NoFailover = """
         akka.remote.firecloud-udp.advanced { suspect-after = 60 s, unreachable-after = 60 s }
@@ -168,6 +170,11 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         foreach (var node in nodes)
             await AwaitEventAsync<QuorumChanged>(node, e => e.VotesReachable == votes);
     }
+
+    protected Task AwaitShutdownAfterRemovalAsync(int node) =>
+        EventuallyAsync(() =>
+            Assert.Equal(RemovedExitCode, CoordinatedShutdown.Get(Cluster.System(node)).ShutdownReason?.ExitCode)
+        );
 
     /// <summary>Waits until every live node reports all members as reachable and voting.</summary>
     protected Task AwaitHealthyAsync() => AwaitVotesAsync(Cluster.Node(LiveNodes[0]).Configuration.Votes.Total, LiveNodes);

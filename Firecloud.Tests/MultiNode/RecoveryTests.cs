@@ -75,6 +75,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
             }
             await AwaitVotesAsync(3, 1);
             await EventuallyAsync(() => PutAsync(1, "key", $"abandoned {i}"));
+            await EventuallyAsync(() => PutAsync(1, "discarded", "value"));
             await CrashAsync(1);
         }
         await CrashAsync(2, 3);
@@ -92,9 +93,19 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await ExpectValueAsync(0, "key", "first");
         await PutAsync(0, "key", "later");
 
+        // The discarded members can return only without their stores.
+        Start(2, 3);
+        foreach (var node in (int[])[2, 3])
+        {
+            await AwaitShutdownAfterRemovalAsync(node);
+            await CrashAsync(node);
+            Cluster.Wipe(node);
+        }
         Start(2, 3);
         await AwaitHealthyAsync();
-        await AwaitAllStatusesAsync(s => s.Members.All(m => m is { Voting: true, DifferingShards: 0 }));
+        await AwaitAllStatusesAsync(s =>
+            s.Counters["keys"] == 1 && s.Members.All(m => m is { Voting: true, DifferingShards: 0 })
+        );
         foreach (var node in LiveNodes)
             await ExpectValueAsync(node, "key", "later");
         await Cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, Cluster.GetEndpoint(2), ""));

@@ -233,6 +233,7 @@ public class RecoveryTests
         _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.IsDone);
         _group.AssertConverged(isUnaccepted: true);
+        Assert.Empty(recovery.DiscardedMembers); // Members 2 and 3 cannot serve alone.
     }
 
     [Fact]

@@ -77,6 +77,16 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
             Revision = 0,
         };
 
+    /// <summary>Returns a copy in which the given members join again in this epoch, which invalidates their stores.</summary>
+    public ConfigurationRecord WithNewStores(MemberSet slots)
+    {
+        var members = Configuration.Members.Select(
+            (member, slot) =>
+                slots.Contains(slot) && member != Member.Vacant ? member with { JoinedInEpoch = Configuration.Epoch } : member
+        );
+        return this with { Configuration = Configuration.With([.. members], Configuration.Votes.ToArray(), Configuration.Epoch) };
+    }
+
     /// <summary>Returns a copy with another placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
     public ConfigurationRecord WithPlacement(Placement placement) =>
         this with
