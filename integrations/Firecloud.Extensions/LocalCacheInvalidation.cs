@@ -13,6 +13,18 @@ internal sealed class LocalCacheInvalidation(IFirecloudClient client, string pre
 {
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
+        try
+        {
+            await WatchAsync(stoppingToken).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (stoppingToken.IsCancellationRequested)
+        {
+            // A host that is disposed without being stopped would log the cancellation as a failure.
+        }
+    }
+
+    private async Task WatchAsync(CancellationToken stoppingToken)
+    {
         // Discard the local copies while the watch is stalled, because other instances may change entries without this instance
         // being notified.
         var options = new WatchOptions { OnlyChanges = true, OnStall = _ => reset() };
