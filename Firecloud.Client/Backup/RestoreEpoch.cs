@@ -116,7 +116,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             throw CreateError(
                 epoch,
                 "The cluster already has keys. If its epoch were raised this far, restoring one of its earlier backups could "
-                    + "make fencing tokens decrease. Import into an empty cluster, or retry after "
+                    + "make fencing tokens decrease. Import into a new cluster, or retry after "
                     + $"{_startedAt.AddSeconds(secondsAhead):u}."
             );
         }

@@ -160,10 +160,12 @@ internal static class HowTo
         builder.Services.AddSession(o => o.IdleTimeout = TimeSpan.FromMinutes(20));
         var app = builder.Build();
         app.UseSession();
-        app.MapGet("/basket", (HttpContext context) =>
+        app.MapGet("/basket", async (HttpContext context) =>
         {
+            await context.Session.LoadAsync();
             var items = (context.Session.GetInt32("items") ?? 0) + 1;
             context.Session.SetInt32("items", items);
+            await context.Session.CommitAsync();
             return items;
         });
         // End of the code sample in sessions.md.
