@@ -272,8 +272,9 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     {
         await using var client = load.CreateClient(Jobs, node);
         var (list, delivered, clock) = ($"{JobList}/{node}", new HashSet<string>(), Stopwatch.StartNew());
-        // The workers pause for part of each minute, so that the queue is sometimes long and sometimes empty.
-        await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? Task.CompletedTask : WorkAsync());
+        // The workers pause for part of each minute, so that the queue is sometimes long and sometimes empty. A paused
+        // worker disconnects, because it would otherwise notice a restart of its node only after the fault has ended.
+        await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? client.DisposeAsync().AsTask() : WorkAsync());
         for (clock.Restart(); clock.Elapsed < TimeSpan.FromSeconds(2) || (_queue.Waiting > 0 && clock.Elapsed < Window); )
             await WorkAsync();
 
