@@ -1,4 +1,3 @@
-using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
