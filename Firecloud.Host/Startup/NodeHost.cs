@@ -28,6 +28,7 @@ internal static class NodeHost
         LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
         builder.Services.AddSingleton<IHostLifetime, SignalLifetime>();
         configure(builder);
+        builder.Services.AddHostedService<PeriodicCollectionService>();
         var host = builder.Build();
         NodeLog.Factory = host.Services.GetRequiredService<ILoggerFactory>();
         try
