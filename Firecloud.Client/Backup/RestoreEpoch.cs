@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -111,15 +112,21 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             .ConfigureAwait(false);
         var nowMs = _startedAt.ToUnixTimeMilliseconds();
         var secondsAhead = epoch - Epochs.AfterRestore(Epochs.First, nowMs, nowMs);
-        if (_hadKeys is true && secondsAhead > 0)
+        if (secondsAhead > 0 && (_hadKeys is true || await WasBackedUpAsync(cancellationToken).ConfigureAwait(false)))
         {
             throw CreateError(
                 epoch,
-                "The cluster already has keys. If its epoch were raised this far, restoring one of its earlier backups could "
-                    + "make fencing tokens decrease. Import into a new cluster, or retry after "
+                "The cluster already has keys or was backed up. If its epoch were raised this far, restoring one of its "
+                    + "earlier backups could make fencing tokens decrease. Import into a new cluster, or retry after "
                     + $"{_startedAt.AddSeconds(secondsAhead):u}."
             );
         }
+    }
+
+    private async Task<bool> WasBackedUpAsync(CancellationToken cancellationToken)
+    {
+        var result = await client.RunAsync(LastBackup.Key.Bytes, Operation.Get, null, cancellationToken).ConfigureAwait(false);
+        return ResultConverter.GetException(result, cancellationToken) is { } error ? throw error : result.Value is not null;
     }
 
     // Asks the members in turn to propose the new epoch; any member can do so. A proposal that appears to have failed may still

@@ -78,8 +78,10 @@ public sealed class RestoreFencingTests : IDisposable
         await AcquireLockAndCheckTokenAsync(target, previousToken: lastToken);
     }
 
-    [Fact]
-    public async Task Import_is_refused_when_a_restore_of_an_earlier_backup_would_then_issue_lower_tokens()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Import_is_refused_when_a_restore_of_an_earlier_backup_would_then_issue_lower_tokens(bool isEmptied)
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var client = FirecloudClient.For(cluster.System(0));
@@ -99,6 +101,8 @@ public sealed class RestoreFencingTests : IDisposable
         {
             using var lines = new MemoryStream();
             await FirecloudLines.ExportAsync(client, lines);
+            if (isEmptied)
+                await client.DeleteAsync("key");
             lines.Position = 0;
             await FirecloudLines.ImportAsync(client, lines);
         }
