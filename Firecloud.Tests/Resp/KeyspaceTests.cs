@@ -1,4 +1,7 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -23,6 +26,23 @@ public sealed class KeyspaceTests
             Assert.Contains("db0:keys=3,expires=1,", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
             await client.ExecuteAsync("DEL", "a", "b", "c");
         }
+    }
+
+    [Fact]
+    public async Task DBSIZE_excludes_a_key_whose_delete_one_replica_has_missed()
+    {
+        const string NoRepair = "firecloud.advanced.anti-entropy-interval = 1 h";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", NoRepair, [1, 1]);
+        await using var client = await cluster.ConnectAsync(0);
+        await client.ExecuteAsync("SET", "kept", "v");
+        await client.ExecuteAsync("SET", "deleted", "v");
+        var (key, tombstone) = (new Key("deleted"), Make.BlindWriteRecord(Make.Version(1000, 1, node: 1), null));
+        var shard = key.Shard(cluster.Node(1).Configuration.Shards);
+        var delete = new ReplicaItem(ReplicaOperation.Accept, 1, shard, tombstone.Version.Ballot, key, tombstone);
+        cluster.System(1).ActorSelection("/user/firecloud/replica").Tell(new ReplicaRequest(1, Epochs.First, 1, [delete]));
+        await cluster.UntilAsync(1, status => status.Counters["tombstones"] > 0);
+
+        Assert.Equal(":1", await client.ExecuteAsync("DBSIZE"));
     }
 
     [Fact]

@@ -68,13 +68,15 @@ internal static class ServerCommands
             Group = Group,
             Summary =
                 "Returns the number of keys, without locks and internal records. The replicas keep counters, so the cost "
-                + "does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys with"
-                + " those prefixes.",
+                + "usually does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys "
+                + "with those prefixes.",
             Atomicity =
-                "The count includes every completed write if the replicas of a quorum agree within about 250 ms. "
-                + "Otherwise, for example under continuous writes, it is the count of one replica. An expired key counts "
-                + "until it is removed, about one second later.",
-            Differences = "The command is not allowed inside a transaction. While shards move between cells, it reads all keys.",
+                "The count includes every write that completed before the command. An expired key can count until it is "
+                + "removed, about one second later.",
+            Differences =
+                "The command is not allowed inside a transaction. It reads all keys while shards move between cells, or if the "
+                + "replicas of a quorum do not agree within about 250 ms, for example under heavy writes. For monitoring, use "
+                + "the estimate of INFO keyspace.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -97,7 +99,7 @@ internal static class ServerCommands
             ranges.User.Prefixes.Count > 0
                 ? null
                 : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
-        var count = totals is { HasDuplicates: false }
+        var count = totals is { IsCurrent: true, HasDuplicates: false }
             ? totals.Keys
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
         return writer => writer.Integer(count);
