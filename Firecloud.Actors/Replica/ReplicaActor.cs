@@ -361,6 +361,15 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
         if (_replica.Recovery is not { } recovery)
             return new AdminReply(false, "This node is not recovering. Nothing was changed.");
+        if (!recovery.CanForce)
+        {
+            return new AdminReply(
+                false,
+                $"The running members that this node reaches hold fewer than the {_node.Configuration.Votes.Quorum} votes of a "
+                    + "quorum. Restore the connectivity, or start the lost members with empty data directories, and then "
+                    + "repeat the command. Nothing was changed."
+            );
+        }
         _replica.ForceRecovery();
         return new AdminReply(
             true,

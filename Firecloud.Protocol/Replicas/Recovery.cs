@@ -44,6 +44,9 @@ internal sealed class Recovery : IBulkTask
     private readonly long?[] _sourceIncarnations;
     private readonly long[] _lastMessageMs; // For each member, the time of the last request or response.
     private readonly int[] _requestsWithoutResponse;
+
+    // For each member, the requests sent to it since it last asked for state itself, or null if it has never asked.
+    private readonly int?[] _requestsSinceRecovering;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private StreamJoin _join;
     private MemberSet _pageSenders; // The members that have sent pages of records during this recovery.
@@ -75,7 +78,7 @@ internal sealed class Recovery : IBulkTask
         var members = configuration.Members.Count;
         (_incarnationResponses, _sourceIncarnations) = (new CrashVector?[members], new long?[members]);
         (_lastMessageMs, _requestsWithoutResponse) = (new long[members], new int[members]);
-        _knownCrashVector = new CrashVector(members);
+        (_requestsSinceRecovering, _knownCrashVector) = (new int?[members], new CrashVector(members));
         _join = CreateJoin();
     }
 
@@ -102,14 +105,19 @@ internal sealed class Recovery : IBulkTask
     /// <summary>Gets the other members that have responded recently.</summary>
     public MemberSet RespondingMembers => OtherMembersWhere(i => _requestsWithoutResponse[i] <= MaxRequestsWithoutResponse);
 
+    /// <summary>Gets a value indicating whether enough members are running for a forced recovery to complete.</summary>
+    public bool CanForce => CanServeWith(RespondingMembers);
+
     /// <summary>
-    /// Gets the members whose data a completed forced recovery has given up. The set is empty if a quorum has sent its data, and
-    /// also if the cluster cannot serve without one of the missing members.
+    /// Gets the members whose data a completed forced recovery has given up. The set is empty if a quorum has sent its data.
     /// </summary>
     public MemberSet DiscardedMembers =>
-        !_configuration.Votes.IsQuorum(_watermarkSenders) && _configuration.Votes.IsQuorum(_watermarkSenders.With(_self))
-            ? _configuration.Votes.AllMembers - _watermarkSenders.With(_self)
-            : [];
+        _configuration.Votes.IsQuorum(_watermarkSenders)
+            ? []
+            : _configuration.Votes.AllMembers - _watermarkSenders - RecoveringMembers;
+
+    private MemberSet RecoveringMembers =>
+        OtherMembersWhere(i => _requestsSinceRecovering[i] <= MaxRequestsWithoutResponse).With(_self);
 
     private MemberSet Sources => OtherMembersWhere(i => _sourceIncarnations[i] is not null);
 
@@ -131,6 +139,9 @@ internal sealed class Recovery : IBulkTask
         SendRequests(member => nowMs - _lastMessageMs[member] >= RetryIntervalMs);
         Advance();
     }
+
+    /// <summary>Records that another member has asked for state, which shows that it is recovering too.</summary>
+    public void OnMemberRecovering(int member) => _requestsSinceRecovering[member] = 0;
 
     public void OnResponse(IncarnationResponse response)
     {
@@ -208,7 +219,7 @@ internal sealed class Recovery : IBulkTask
 
     /// <summary>
     /// Continues the recovery with only the responding members, at the operator's request. Data that only the unresponsive
-    /// members hold is lost.
+    /// members hold is lost. The recovery completes only while <see cref="CanForce"/> is true.
     /// </summary>
     public void Force()
     {
@@ -234,10 +245,13 @@ internal sealed class Recovery : IBulkTask
         );
         var state = $"Recovering: {RecordsCopied} records copied, {(int)(100 * Stream.Progress)}% complete.";
         var missing = missingMembers.Length > 0 ? missingMembers : "none";
+        var remedy = CanForce
+            ? "Restart those members, or discard the data that only they hold with 'firecloud recover --force'."
+            : "Restart those members, with empty data directories if their disks are lost.";
         return AreSourcesSufficient(ready)
             ? state
             : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missing}. "
-                + "Restart those members, or discard the data that only they hold with 'firecloud recover --force'.";
+                + remedy;
     }
 
     private void RegisterNewIncarnation()
@@ -296,6 +310,7 @@ internal sealed class Recovery : IBulkTask
                 continue;
             _lastMessageMs[member] = _nowMs;
             _requestsWithoutResponse[member]++;
+            _requestsSinceRecovering[member]++;
             if (Incarnation == 0)
                 Outbox.Add((member, new IncarnationRequest(_self, _nonce)));
             else
@@ -314,7 +329,10 @@ internal sealed class Recovery : IBulkTask
     // any that stalled while sending records, because the operator expected their data to be recovered.
     private bool AreSourcesSufficient(MemberSet members) =>
         _rules.Quorums.IsQuorum(_configuration.Votes, members)
-        || (IsForced && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
+        || (IsForced && CanServeWith(members) && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
+
+    // A forced recovery invalidates the stores of all other members, so those must not be able to form a quorum of their own.
+    private bool CanServeWith(MemberSet sources) => _configuration.Votes.IsQuorum(sources | RecoveringMembers);
 
     private void Finish()
     {

@@ -185,10 +185,12 @@ internal sealed class Replica
                 _antiEntropy.Pass?.Stream.OnPage(m);
                 break;
             case IncarnationRequest m when m.From != self:
+                Recovery?.OnMemberRecovering(m.From);
                 if (CanVote)
                     SendToReplica(m.From, new IncarnationResponse(self, m.Nonce, _store.CrashVector));
                 break;
             case RegisterIncarnation m when m.From != self:
+                Recovery?.OnMemberRecovering(m.From);
                 if (CanVote && !DiskSpace.IsExhausted)
                     SendToReplica(m.From, _acceptor.Handle(m, _configuration.Shards));
                 break;
@@ -550,10 +552,9 @@ internal sealed class Replica
         Recovery = null;
         if (!completed.IsForced)
             return;
-        // A discarded store must not return, because its records would undo later deletes of keys that the cluster lacks. A
-        // reachable member that has sent no data is recovering too.
+        // A discarded store must not return, because its records would undo later deletes of keys that the cluster lacks.
         var next = ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules);
-        OnConfigurationCommitted(next.WithNewStores(completed.DiscardedMembers - _view.Reachable));
+        OnConfigurationCommitted(next.WithNewStores(completed.DiscardedMembers));
     }
 
     private void DrainOutbox(List<(int Member, object Message)> outbox)

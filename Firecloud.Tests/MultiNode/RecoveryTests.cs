@@ -57,6 +57,25 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
     }
 
     [Fact]
+    public async Task Forced_recovery_is_refused_until_the_running_members_form_a_quorum()
+    {
+        await StartClusterAsync();
+        await CrashAsync(0, 1, 2);
+        Start(2);
+        await AwaitStatusAsync(2, s => s.NotVotingReason?.Contains("empty data directories", StringComparison.Ordinal) == true);
+        Assert.EndsWith("Nothing was changed.", await Cluster.Node(2).ForceRecoveryAsync(Timeout), StringComparison.Ordinal);
+
+        Start(1);
+        foreach (var node in (int[])[2, 1])
+        {
+            await AwaitStatusAsync(node, s => s.NotVotingReason?.Contains("recover --force", StringComparison.Ordinal) == true);
+            await Cluster.Node(node).ForceRecoveryAsync(Timeout);
+            await AwaitStateAsync(node, VotingState.Voting);
+        }
+        await EventuallyAsync(() => PutAsync(3, "key", "value"));
+    }
+
+    [Fact]
     public async Task Writes_discarded_by_a_forced_recovery_never_overwrite_later_writes()
     {
         await StartClusterAsync(FastAntiEntropy, onDisk: true);

@@ -225,22 +225,20 @@ public class RecoveryTests
     [Fact]
     public void Forced_recovery_completes_without_a_quorum_using_the_records_of_responsive_members()
     {
-        _group.Unresponsive = [0, 1];
-        var recovery = _group.StartRecovery();
+        var recovery = StartWithoutQuorumOfSources();
         _group.RunFor(3000);
         Assert.False(recovery.IsDone);
         Assert.Contains("Unresponsive or without state: 0, 1.", recovery.DescribeProgress(i => $"{i}"), StringComparison.Ordinal);
         _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.IsDone);
         _group.AssertConverged(isUnaccepted: true);
-        Assert.Empty(recovery.DiscardedMembers); // Members 2 and 3 cannot serve alone.
+        Assert.Equal([1], recovery.DiscardedMembers); // Member 0 is recovering, and has no data to give up.
     }
 
     [Fact]
     public void Forced_recovery_stops_waiting_for_a_member_that_becomes_unresponsive()
     {
-        _group.Unresponsive = [0, 1];
-        var recovery = _group.StartRecovery();
+        var recovery = StartWithoutQuorumOfSources();
         _group.RunFor(3000);
         _group.Observed.ForceRecovery();
         _group.Unresponsive = [0, 1, 2];
@@ -254,8 +252,7 @@ public class RecoveryTests
     [InlineData(false)]
     public void Forced_recovery_waits_for_a_sender_until_it_returns_or_the_operator_forces_again(bool returns)
     {
-        _group.Unresponsive = [0, 1];
-        var recovery = _group.StartRecovery();
+        var recovery = StartWithoutQuorumOfSources();
         _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.RecordsCopied > 0);
         _group.Unresponsive = [0, 1, 2];
@@ -267,6 +264,29 @@ public class RecoveryTests
             _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.IsDone);
         Assert.Equal(returns, _group.Stores[3].Count == KeyCount);
+    }
+
+    [Fact]
+    public void Forced_recovery_waits_while_the_missing_members_could_form_a_quorum()
+    {
+        var recovery = StartWithoutQuorumOfSources();
+        _group.RunFor(3000);
+        Assert.True(recovery.CanForce);
+        _group.Recovering = [];
+        _group.RunFor(3000);
+        _group.Observed.ForceRecovery();
+        _group.RunFor(10_000);
+        Assert.False(recovery.CanForce || recovery.IsDone);
+
+        _group.Unresponsive = [];
+        _group.RunUntil(() => recovery.IsDone);
+        Assert.Empty(recovery.DiscardedMembers);
+    }
+
+    private Recovery StartWithoutQuorumOfSources()
+    {
+        (_group.Unresponsive, _group.Recovering) = ([0, 1], [0]);
+        return _group.StartRecovery();
     }
 
     private Recovery StartAndCopyHalf()

@@ -39,6 +39,9 @@ internal sealed class ReplicaGroup
     /// <summary>Gets or sets the members that receive no messages.</summary>
     public MemberSet Unresponsive { get; set; }
 
+    /// <summary>Gets or sets the members that keep asking member 3 for its state, as a recovering member does.</summary>
+    public MemberSet Recovering { get; set; }
+
     /// <summary>Gets or sets a filter for the pages of records sent to member 3. Returning false drops the page.</summary>
     public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
 
@@ -110,6 +113,8 @@ internal sealed class ReplicaGroup
     private void Step()
     {
         Observed.OnTick(_nowMs += StepMs, wallMs: 0);
+        foreach (var member in Recovering)
+            Observed.TryHandle(new IncarnationRequest(member, Nonce: 1));
         var sent = new List<ReplicaMessage>();
         foreach (var replica in _replicas)
         {

@@ -131,8 +131,9 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
             _acceptedAt ??= simulation.Workload.NextTimestamp();
             OnMapChanged();
         }
-        if (IsForcing && group.Nodes[0] is { IsUp: true } master && master.PausedUntilMs <= simulation.NowMs)
-            master.Replica.ForceRecovery();
+        var next = Array.Find(group.Nodes, node => !node.HasCompleteState);
+        if (IsForcing && next is { IsUp: true } && next.PausedUntilMs <= simulation.NowMs)
+            next.Replica.ForceRecovery();
         else if (placement.HasLostState)
             cells.Operator.Execute(cell, new CellRequest(CellCommand.AcceptLoss) { Cell = cell });
         Schedule(StepIntervalMs, Repair);
