@@ -373,8 +373,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _replica.ForceRecovery();
         return new AdminReply(
             true,
-            $"Recovery continues with the state of members that hold {_node.Configuration.Votes.CountVotes(recovery.RespondingMembers)} votes in total, although a quorum requires "
-                + $"{_node.Configuration.Votes.Quorum}. Data that only the missing members stored may be lost, including recent "
+            "Recovery continues without the missing members. Data that only they stored may be lost, including recent "
                 + $"membership changes. The members are now {MemberChange.FormatMembers(_node.Configuration)}."
         );
     }
