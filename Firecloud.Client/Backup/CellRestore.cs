@@ -52,13 +52,13 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
             await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
             ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
             if (!ready.AwaitsRestore)
-                throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
+                throw new FirecloudRefusedException($"Another admin command resumed cell {cell} before it was restored.");
             CheckFile(summary.Header, ready); // Check again, because a newer cluster map may assign more shards to the cell.
             written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
             if (!HasKeptState(last))
-                throw new FirecloudRefusedException($"Cell {cell} has lost state again.");
+                throw new FirecloudRefusedException($"Cell {cell} lost its data again while it was being restored.");
 
             bool HasKeptState(Placement own) => own.Status == PlacementStatus.Active && own.Incarnation == ready.Incarnation;
         }
@@ -73,8 +73,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         catch (Exception e) when (e is FirecloudException or BackupFileException or IOException)
         {
             throw new FirecloudOutcomeUnknownException(
-                $"Cell {cell} has resumed, but collections in the shards that it was handing over may be incomplete. A backup "
-                    + $"lists the corrupt keys. {e.Message}"
+                $"Cell {cell} has resumed, but collections in the shards that were moving to another cell may be incomplete. "
+                    + $"Run a backup, which reports the affected keys as corrupt. {e.Message}"
             );
         }
     }
@@ -126,7 +126,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     {
         if (header.ClusterId != own.Map.ClusterId && !AllowsOtherCluster)
             throw new FirecloudRefusedException(
-                $"The backup is of cluster {header.ClusterId:x16}, but this is cluster {own.Map.ClusterId:x16}. "
+                $"The backup was taken from cluster {header.ClusterId:x16}, but this is cluster {own.Map.ClusterId:x16}. "
                     + "Use --force to restore it anyway."
             );
         var shards = own.Map.Shards.Count;
@@ -136,7 +136,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         if (missing > 0 && !AllowsPartial)
             throw new FirecloudRefusedException(
                 $"The backup is partial and lacks {missing} shards of cell {cell}. "
-                    + "Use a full backup, or --partial to give up their keys."
+                    + "Use a full backup, or --partial to accept the loss of the keys in those shards."
             );
     }
 

@@ -50,7 +50,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
         // A write replaces pages, which garbage collection then deletes. Their elements would wrongly appear to be lost.
         if ((await GetAsync(key).ConfigureAwait(false))?.Version != record.Version)
-            throw Refuse("was written meanwhile. Stop its writers, and try again.");
+            throw Refuse("was modified concurrently. Stop its writers, and try again.");
         if (intact == 0)
             throw Refuse("has no intact element. Delete it, or restore it from a backup.");
         foreach (var chunk in new Chunks(record, intact).Add(entries.ReadEntries()))

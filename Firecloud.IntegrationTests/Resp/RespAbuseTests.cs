@@ -30,7 +30,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     public Task Node_serves_another_user_when_every_command_is_abused_heavily() => AbuseEveryCommandAsync(1, 16, 256);
 
     [Fact]
-    public Task Node_serves_another_user_under_known_attacks() =>
+    public Task Node_serves_another_user_during_memory_and_CPU_exhaustion_attacks() =>
         WhileServingAsync(async () =>
         {
             // Each of these commands would exhaust the node's heap if every open connection kept its 16 MiB argument in memory.

@@ -18,7 +18,7 @@ internal static class FailureResults
             Message = $"The keys of cell {cell} could not be listed. {refusal.Message}",
         };
 
-    /// <summary>Returns the refusal for a key listing when no member of a required cell responds.</summary>
+    /// <summary>Returns a result that refuses a range read because no member of a required cell responds.</summary>
     public static OperationResult NoResponsiveMember(Cell cell) =>
         OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.") with
         {
@@ -89,7 +89,7 @@ internal static class FailureResults
         return result with { VotesNeeded = (source?.Configuration ?? pending.Route.Configuration).Votes.Quorum };
     }
 
-    /// <summary>Returns the refusal for a key listing if the cell is suspended, or null otherwise.</summary>
+    /// <summary>Returns a result that refuses a range read if the cell has suspended service, or null otherwise.</summary>
     public static OperationResult? IfSuspended(Configuration cell) =>
         cell.Placement.SuspensionReason is { } reason
             ? OperationResult.Refused(RefusalCode.NoQuorum, reason) with

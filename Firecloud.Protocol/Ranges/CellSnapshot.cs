@@ -5,8 +5,8 @@ namespace Firecloud.Protocol.Ranges;
 
 /// <summary>Reads the snapshots that the members of one cell have taken in one epoch.</summary>
 /// <param name="id">The ID of the snapshots.</param>
-/// <param name="state">One member's response to a Probe or a Pause, which provides the configuration and the key count.</param>
-/// <param name="members">The members.</param>
+/// <param name="state">One member's snapshot response, which provides the cell's configuration and key count.</param>
+/// <param name="members">The members whose snapshots can be read.</param>
 internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable<Member> members)
 {
     private const int ReadTimeoutMs = 2000;
@@ -22,8 +22,8 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     public bool HasQuorum => ChooseQuorum() is not null;
 
     /// <summary>
-    /// Yields the request rounds that read the next page of records into a cursor. If the read fails, <see cref="HasQuorum"/>
-    /// becomes false.
+    /// Reads the next page of records from a quorum into the cursor. The caller must send each yielded request and store its
+    /// responses before it advances the iterator. If the read fails, <see cref="HasQuorum"/> becomes false.
     /// </summary>
     public IEnumerable<SnapshotRound> ReadPage(Cursor cursor)
     {

@@ -39,7 +39,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
 
     public uint HighestEpoch => _cells.Max(cell => cell.Configuration.Epoch);
 
-    /// <summary>Yields the request rounds that the caller must send to take the snapshot.</summary>
+    /// <summary>Takes the snapshot. The caller must send each yielded request and store its responses.</summary>
     /// <param name="timeoutMs">The time for which the paused replicas wait for the slowest one, in milliseconds.</param>
     public IEnumerable<SnapshotRound> Take(int timeoutMs)
     {
@@ -66,7 +66,8 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         new(_paused, new(step, id, 0, KeyInterval.All), timeoutMs);
 
     /// <summary>
-    /// Yields the request rounds that read all user keys. The result is incomplete if <see cref="Failure"/> is set.
+    /// Reads all user keys from the snapshot. The caller must send each yielded request and store its responses. The result
+    /// is incomplete if <see cref="Failure"/> is set.
     /// </summary>
     /// <param name="add">Receives each key that has a value, in key order.</param>
     public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)

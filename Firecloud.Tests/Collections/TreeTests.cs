@@ -215,7 +215,7 @@ public sealed class TreeTests
     }
 
     [Fact]
-    public void Forged_page_is_rejected_if_it_has_too_many_entries_or_children_or_an_inline_node()
+    public void Decode_rejects_a_B_tree_page_that_is_overfull_or_embeds_a_child_node()
     {
         var leaf = new TreeChild(default, new TreeNode(new byte[2], 1));
         TreeNode[] nodes =

@@ -143,7 +143,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Web_page_events_describe_the_changes_of_cells()
+    public void Status_page_reports_cell_changes_as_events()
     {
         var lost = Empty with
         {
@@ -169,7 +169,7 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Web_page_events_never_carry_the_time_of_a_much_later_observation()
+    public void Status_page_reports_only_a_restart_and_its_actual_time_after_a_long_polling_gap()
     {
         var before = CreateStatus(Healthy, Zero, "a:1") with { UptimeMs = 900_000 };
         var after = before with { UptimeMs = 40_000, Serving = false };

@@ -210,7 +210,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Hostile_persistence_IDs_do_not_affect_each_other()
+    public async Task Persistence_IDs_with_special_characters_do_not_collide()
     {
         foreach (var (i, id) in HostileNames.Index())
             await _first.StoreAsync(id, 1, [$"-{i}"]);

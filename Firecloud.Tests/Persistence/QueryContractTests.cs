@@ -59,7 +59,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Queries_keep_hostile_IDs_and_tags_apart()
+    public async Task Queries_distinguish_persistence_IDs_and_tags_that_contain_special_characters()
     {
         foreach (var name in HostileNames)
             await _writer.StoreAsync(name, 1, [new Tagged("a", [name])]);
@@ -111,7 +111,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Queries_omit_deleted_events_but_keep_their_ID_and_offsets()
+    public async Task Queries_omit_deleted_events_but_still_list_their_persistence_ID_and_accept_their_offsets()
     {
         await _writer.StoreAsync(_id, 1, [Tag("a"), Tag("b")]);
         var offset = (await RunAsync(_queries.CurrentEventsByTag(_tag, Offset.NoOffset())))[^1].Offset;
@@ -149,7 +149,7 @@ public sealed class QueryContractTests(ContractFixture fixture) : IClassFixture<
     }
 
     [Fact]
-    public async Task Source_starts_over_in_each_materialization()
+    public async Task Query_restarts_from_its_initial_offset_each_time_it_is_materialized()
     {
         var (byTag, byId) = (
             _queries.CurrentEventsByTag(_tag, Offset.NoOffset()),

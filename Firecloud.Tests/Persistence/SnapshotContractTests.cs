@@ -100,7 +100,7 @@ public sealed class SnapshotContractTests(ContractFixture fixture) : IClassFixtu
     }
 
     [Fact]
-    public async Task Hostile_persistence_IDs_do_not_affect_each_other()
+    public async Task Persistence_IDs_with_special_characters_do_not_collide()
     {
         foreach (var (i, id) in HostileNames.Index())
             await fixture.First.RequestAsync<SaveSnapshotSuccess>(new SaveSnapshot(new(id, 1, Time(1)), i));

@@ -26,7 +26,7 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
             : throw new InvalidOperationException(
                 $"The settings of this FirecloudLeaseOption (HeartbeatTimeout = {HeartbeatTimeout}, HeartbeatInterval = "
                     + $"{HeartbeatInterval}, OperationTimeout = {OperationTimeout}, KeyPrefix = {KeyPrefix}) would have no "
-                    + "effect, because Akka's options only select a lease. "
+                    + "effect, because Akka.Cluster.Hosting reads only its ConfigPath. "
                     + "First pass the same instance as 'lease:' to WithFirecloud or WithFirecloudNode."
             );
 

@@ -74,7 +74,8 @@ internal sealed class BlockingPop(CommandCall call)
         }
     }
 
-    // Returns null if the keys are empty. A refused pop is repeated, because some job queue clients exit after an error.
+    // Returns null if no source key has an element. Transient refusals are retried until the request timeout, because some job
+    // queue clients exit when they receive an error.
     private async Task<ResponseWriter?> PopAsync()
     {
         for (var startedAt = Stopwatch.GetTimestamp(); ; await Task.Delay(RetryDelay, call.Account.Terminated))

@@ -168,7 +168,7 @@ internal sealed class LuaInterpreter : IDisposable
             );
         if (_hasOversizedTable)
             throw new ScriptStoppedException(
-                $"A table of the script needs more than {MaxHashEntries} keys outside its list part. Use a list or several tables."
+                $"A Lua table needs more than {MaxHashEntries} keys outside its array part. Use an array or several tables."
             );
         // A Lua wrapper function catches all script errors, so any other status means that memory or stack space ran out.
         var step = status switch
