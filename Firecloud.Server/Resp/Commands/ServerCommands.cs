@@ -63,7 +63,7 @@ internal static class ServerCommands
             RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
             Run = call => Task.FromResult(call.Spec.Plan!(call)),
         },
-        new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
+        new("DBSIZE", 1, CommandFlags.ReadOnly)
         {
             Group = Group,
             Summary =
