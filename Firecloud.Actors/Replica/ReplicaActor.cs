@@ -361,6 +361,14 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
         if (_replica.Recovery is not { } recovery)
             return new AdminReply(false, "This node is not recovering. Nothing was changed.");
+        if (recovery.RespondingMembers.IsEmpty)
+        {
+            return new AdminReply(
+                false,
+                "This node reaches no member that has its data. Start or reconnect such a member, or restore a backup into a "
+                    + "new cluster. Nothing was changed."
+            );
+        }
         if (!recovery.CanForce)
         {
             return new AdminReply(

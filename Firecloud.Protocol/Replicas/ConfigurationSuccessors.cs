@@ -13,6 +13,8 @@ internal static class ConfigurationSuccessors
         // The epochs are also compared, because a new store has no saved configuration.
         if (!record.IsNewerThan(store.Configuration) || record.Configuration.Epoch < installed.Epoch)
             return false;
+        if (store.Identity.IsComplete && ListsDiscardedStore(record, store.Configuration?.Configuration ?? installed))
+            return false;
         if (installed.StoredPlacement is not { } own)
             return true;
         // Compare the cell numbers, because an empty store has no cluster ID yet, and another cell may list the same address.
@@ -51,6 +53,12 @@ internal static class ConfigurationSuccessors
         );
         return known.WithEpoch(epoch + Epochs.ForcedRecoveryJump) with { Revision = known.Revision };
     }
+
+    // A member that a forced recovery has discarded can return with a higher epoch, if the survivors had missed a restore.
+    private static bool ListsDiscardedStore(ConfigurationRecord record, Configuration current) =>
+        record
+            .Configuration.Members.Zip(current.Members)
+            .Any(slot => slot.First != Member.Vacant && slot.First.JoinedInEpoch < slot.Second.JoinedInEpoch);
 
     private static ConfigurationRecord Suspend(ConfigurationRecord record, PlacementStatus status, ulong declaredClusterId)
     {

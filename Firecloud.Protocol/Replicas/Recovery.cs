@@ -320,6 +320,9 @@ internal sealed class Recovery : IBulkTask
 
     private void Advance()
     {
+        // A member that returns during a forced recovery keeps its store, so the records that were skipped must be read too.
+        if ((Stream.OmittedMembers & Sources & RespondingMembers) is { IsEmpty: false } returned)
+            (_join, _abandoned, _watermarkSenders, RecordsCopied) = (CreateJoin(), _abandoned - returned, [], 0);
         Stream.OnTick(_nowMs, Sources & RespondingMembers);
         if (_join.IsDone && AreSourcesSufficient(_watermarkSenders))
             Finish();
@@ -332,7 +335,8 @@ internal sealed class Recovery : IBulkTask
         || (IsForced && CanServeWith(members) && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
 
     // A forced recovery invalidates the stores of all other members, so those must not be able to form a quorum of their own.
-    private bool CanServeWith(MemberSet sources) => _configuration.Votes.IsQuorum(sources | RecoveringMembers);
+    // Without a source, it would replace the last copies of the data with an empty cluster.
+    private bool CanServeWith(MemberSet sources) => !sources.IsEmpty && _configuration.Votes.IsQuorum(sources | RecoveringMembers);
 
     private void Finish()
     {

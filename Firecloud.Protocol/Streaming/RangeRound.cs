@@ -57,7 +57,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     public RangePage[] GetCountedPages() => [.. Counted.Select(member => _pages[member]!)];
 
     /// <summary>Returns the members that reported the given list of entries and count towards a quorum.</summary>
-    public MemberSet GetSendersOf(IReadOnlyList<PageEntry>? entries)
+    public MemberSet GetSendersOf(IReadOnlyList<PageEntry> entries)
     {
         var senders = MemberSet.Empty;
         foreach (var member in Counted)

@@ -83,6 +83,9 @@ internal sealed class RecordStream(
 
     public long StartedRounds { get; private set; }
 
+    /// <summary>Gets the members that were missing from a round that completed without a quorum.</summary>
+    public MemberSet OmittedMembers { get; private set; }
+
     /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a batch of records.</summary>
     /// <remarks>If some records lack a quorum, a round waits for the remaining members unless they time out.</remarks>
     public bool HasRun =>
@@ -127,6 +130,8 @@ internal sealed class RecordStream(
         if (!HasRun)
             return false;
         var (number, unread, lead, round) = _rounds.Dequeue();
+        if (!round.HasQuorum)
+            OmittedMembers |= configuration.Votes.AllMembers - round.Counted;
         var (records, last) = round.MergeRecords();
         var isReverse = round.Request.IsReverse;
         if (isReverse)
@@ -136,7 +141,7 @@ internal sealed class RecordStream(
         run = new StreamRun(interval, records)
         {
             Round = number,
-            MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead?.Entries),
+            MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead.Entries),
         };
         if (last is not null)
         {
@@ -150,12 +155,9 @@ internal sealed class RecordStream(
         var longest = pages.MaxBy(p =>
             (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From != _slowLead, p.From == _lead)
         );
-        if (longest is not null)
-        {
-            _lead = longest.From;
-            _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
-            _totalRecords = pages.Max(p => p.StoredRecords);
-        }
+        _lead = longest!.From;
+        _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
+        _totalRecords = pages.Max(p => p.StoredRecords);
         var estimate = (double)_examinedRecords / Math.Max(1, _totalRecords);
         Progress = IsDone ? 1 : Math.Clamp(estimate, Progress, MaxEstimatedProgress);
         SendRequests();
@@ -165,11 +167,11 @@ internal sealed class RecordStream(
     private void AddPage(Round round, RangePage page)
     {
         var hadAgreed = HasAgreed(round);
-        round.Pages.Add(page.IsSame ? page with { Entries = round.Lead?.Entries ?? [] } : page);
+        round.Pages.Add(page.IsSame ? page with { Entries = round.Lead.Entries } : page);
         if (hadAgreed || !HasAgreed(round))
             return;
         _agreeing = round.Agreeing;
-        foreach (var member in round.Agreeing.Without(round.Lead!.From))
+        foreach (var member in round.Agreeing.Without(round.Lead.From))
         {
             if (configuration.Votes.IsQuorum(_agreeing.Without(member)))
                 _agreeing = _agreeing.Without(member);
@@ -244,13 +246,6 @@ internal sealed class RecordStream(
             );
             _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards });
         }
-        if (_members.IsEmpty)
-        {
-            // There are no members to read from, which only a forced recovery allows. End the stream with an empty round.
-            _rounds.Enqueue(new Round(StartedRounds, interval, null, _leadRead));
-            (_leadRead, _unread) = (null, null);
-            return;
-        }
         CheckTimeout(_leadRead);
         var punctual = _members - _late;
         if (punctual.IsEmpty)
@@ -280,11 +275,11 @@ internal sealed class RecordStream(
     }
 
     // Unread contains the keys that no earlier round covers.
-    private sealed record Round(long Number, KeyInterval Unread, RangePage? Lead, RangeRound Pages)
+    private sealed record Round(long Number, KeyInterval Unread, RangePage Lead, RangeRound Pages)
     {
         // The members that receive the request first. An empty set means all members.
         public MemberSet Quorum { get; init; }
 
-        public MemberSet Agreeing => Pages.GetSendersOf(Lead?.Entries);
+        public MemberSet Agreeing => Pages.GetSendersOf(Lead.Entries);
     }
 }

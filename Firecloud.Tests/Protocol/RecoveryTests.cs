@@ -239,9 +239,10 @@ public class RecoveryTests
     public void Forced_recovery_stops_waiting_for_a_member_that_becomes_unresponsive()
     {
         var recovery = StartWithoutQuorumOfSources();
+        _group.Unresponsive = [0];
         _group.RunFor(3000);
         _group.Observed.ForceRecovery();
-        _group.Unresponsive = [0, 1, 2];
+        _group.Unresponsive = [0, 1];
         _group.RunUntil(() => recovery.IsDone, timeoutMs: 3000);
         // The recovery must skip all incarnation numbers of this epoch, because the unresponsive members may know any of them.
         Assert.InRange(recovery.Incarnation, CrashVector.NextIncarnation(0, Configuration.FirstEpoch + 1), long.MaxValue);
@@ -252,18 +253,61 @@ public class RecoveryTests
     [InlineData(false)]
     public void Forced_recovery_waits_for_a_sender_until_it_returns_or_the_operator_forces_again(bool returns)
     {
+        _group.Put([1], Enumerable.Range(KeyCount, KeyCount));
         var recovery = StartWithoutQuorumOfSources();
+        _group.Unresponsive = [0];
         _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.RecordsCopied > 0);
-        _group.Unresponsive = [0, 1, 2];
+        _group.Unresponsive = [0, 1];
         _group.RunFor(10_000);
         Assert.False(recovery.IsDone);
         if (returns)
-            _group.Unresponsive = [0, 1];
+            _group.Unresponsive = [0];
         else
             _group.Observed.ForceRecovery();
         _group.RunUntil(() => recovery.IsDone);
-        Assert.Equal(returns, _group.Stores[3].Count == KeyCount);
+        Assert.Equal(returns, _group.Stores[3].Count == 2 * KeyCount);
+    }
+
+    [Fact]
+    public void Forced_recovery_waits_while_no_member_with_data_responds()
+    {
+        var recovery = StartWithoutQuorumOfSources();
+        _group.Unresponsive = [0, 1, 2];
+        _group.Observed.ForceRecovery();
+        _group.RunFor(10_000);
+        Assert.False(recovery.CanForce || recovery.IsDone);
+    }
+
+    [Fact]
+    public void Forced_recovery_reads_all_records_of_a_member_that_returns_during_the_stream()
+    {
+        _group.Put([1, 2], Enumerable.Range(KeyCount, 3000));
+        _group.Put([1], [0], sequence: 2);
+        var recovery = StartWithoutQuorumOfSources();
+        _group.Observed.ForceRecovery();
+        _group.RunUntil(() => recovery.RecordsCopied > 0);
+        _group.Unresponsive = [0];
+        _group.RunUntil(() => recovery.IsDone);
+        Assert.Empty(recovery.DiscardedMembers);
+        Assert.Equal(Make.Version(1, 2), _group.Get(0).Record.Version);
+    }
+
+    [Fact]
+    public void Configuration_of_a_discarded_member_is_ignored_even_if_its_epoch_is_higher()
+    {
+        var recovery = StartWithoutQuorumOfSources();
+        _group.Observed.ForceRecovery();
+        _group.RunUntil(() => recovery.IsDone);
+        var forced = _group.Stores[3].Configuration!;
+
+        var restored = new ConfigurationRecord(Make.Configuration(shards: 1)).WithEpoch(Epochs.RestoreJump);
+        _group.Observed.OnConfigurationCommitted(restored);
+        Assert.Same(forced, _group.Stores[3].Configuration);
+
+        var successor = forced.WithEpoch(Epochs.RestoreJump);
+        _group.Observed.OnConfigurationCommitted(successor);
+        Assert.Same(successor, _group.Stores[3].Configuration);
     }
 
     [Fact]
