@@ -3,6 +3,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 
@@ -15,6 +16,9 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     /// <summary>The failure detection timeout multiplier at which a CPU starvation warning is logged.</summary>
     private const int StarvedMultiplier = 8;
 
+    private const long RelayWarningDelayUs = 2_000_000;
+
+    private readonly RelayWarnings _relayWarnings = new(RelayWarningDelayUs);
     private bool _isStarvationLogged;
     private long _internalErrors;
     private long _suspicions;
@@ -67,17 +71,21 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
 
     public void OnRouteChanged(RouteChanged change)
     {
-        if (change.Relays.Count > 0)
-            log.Warning("F105 {RouteChange}", change.ToString());
-        else
-            log.Info("F105 {RouteChange}", change.ToString());
+        log.Info("F105 {RouteChange}", change.ToString());
+        _relayWarnings.OnRouteChanged(change, MonotonicClock.NowUs);
         system.EventStream.Publish(change);
+    }
+
+    public void WarnIfStillRelayed(long nowUs)
+    {
+        while (!_isStopped && _relayWarnings.TakeDue(nowUs) is { } route)
+            log.Warning("F105 {RouteChange}", route.ToString());
     }
 
     /// <summary>
     /// Logs a warning if this process is starved of CPU time, once per episode. Only the timer thread calls this method.
     /// </summary>
-    /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.PauseMultiplier"/>.</param>
+    /// <param name="multiplier">The current value of <see cref="LocalHealth.PauseMultiplier"/>.</param>
     public void OnLocalHealth(int multiplier)
     {
         if (multiplier == 1)

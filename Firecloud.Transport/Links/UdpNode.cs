@@ -288,6 +288,7 @@ internal sealed class UdpNode
         Events.OnLocalHealth(Health.PauseMultiplier);
         _faults.Flush(_socket, nowUs);
         _buffers.WarnIfDropped(nowUs);
+        Events.WarnIfStillRelayed(nowUs);
         if (nowUs >= _nextCleanupAtUs)
         {
             _nextCleanupAtUs = nowUs + CleanupIntervalUs;
