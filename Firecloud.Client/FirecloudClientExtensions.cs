@@ -1,3 +1,4 @@
+using System.ComponentModel;
 using System.Runtime.CompilerServices;
 using Firecloud.Client.Transactions;
 
@@ -6,6 +7,9 @@ namespace Firecloud.Client;
 /// <summary>Provides shorter forms of common <see cref="IFirecloudClient"/> operations.</summary>
 public static class FirecloudClientExtensions
 {
+    private const string UnsupportedResult =
+        "A transaction function must return a Task, a ValueTask or nothing. Make the function async, and await its operations.";
+
     /// <summary>Sets a key to a value that never expires.</summary>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
@@ -82,10 +86,22 @@ public static class FirecloudClientExtensions
         return client.TransactAsync(transaction => body(transaction).AsTask(), cancellationToken);
     }
 
+    /// <summary>
+    /// Causes a compiler error for a function whose result would be discarded, such as the result of <c>ConfigureAwait</c>.
+    /// </summary>
+    /// <inheritdoc cref="IFirecloudClient.TransactAsync" path="/param"/>
+    /// <exception cref="NotSupportedException">Always.</exception>
+    [Obsolete(UnsupportedResult, error: true), EditorBrowsable(EditorBrowsableState.Never), OverloadResolutionPriority(-2)]
+    public static Task TransactAsync<T>(
+        this IFirecloudClient client,
+        Func<ITransaction, T> body,
+        CancellationToken cancellationToken = default
+    ) => throw new NotSupportedException(UnsupportedResult);
+
     /// <summary>Runs a synchronous function that only writes, and commits its writes atomically.</summary>
     /// <exception cref="InvalidOperationException">The function is async void, or it reads. Nothing was written.</exception>
     /// <inheritdoc cref="TransactAsync(IFirecloudClient, Func{ITransaction, Task}, CancellationToken)"/>
-    [OverloadResolutionPriority(-2)]
+    [OverloadResolutionPriority(-3)]
     public static Task TransactAsync(
         this IFirecloudClient client,
         Action<ITransaction> body,

@@ -243,6 +243,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="body">The function. It must access the store only through its argument, and use at most 8,192 keys.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     /// <returns>The result of the run that has committed.</returns>
+    /// <exception cref="InvalidOperationException">The function returned with a pending read. Nothing was written.</exception>
     /// <inheritdoc cref="ExecuteAsync" path="/exception"/>
     Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default);
 

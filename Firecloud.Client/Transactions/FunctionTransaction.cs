@@ -88,7 +88,16 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
     {
         try
         {
-            return await function(this).ConfigureAwait(false);
+            var result = await function(this).ConfigureAwait(false);
+            lock (_keys)
+            {
+                // The code that follows an unfinished operation may write, so a commit could apply only a part of the function.
+                if (result is not Task && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
+                    return result;
+            }
+            throw new InvalidOperationException(
+                "The transaction's function returned without awaiting a read or a nested task. Nothing was written."
+            );
         }
         finally
         {

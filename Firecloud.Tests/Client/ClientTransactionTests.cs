@@ -122,6 +122,32 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Fact]
+    public async Task TransactAsync_fails_when_its_function_returns_with_a_pending_read()
+    {
+        var client = GetClient(remote: true);
+        await Assert.ThrowsAsync<InvalidOperationException>(async () =>
+        {
+            // The read can complete before the function returns, if the thread is preempted.
+            for (var attempt = 0; attempt < 100; attempt++)
+                await client.TransactAsync(tx => Task.FromResult(tx.GetAsync(A).IsCompleted));
+        });
+    }
+
+    [Fact]
+    public async Task TransactAsync_writes_nothing_when_its_function_returns_a_nested_task()
+    {
+        var client = GetClient(remote: true);
+        await Assert.ThrowsAsync<InvalidOperationException>(() =>
+            client.TransactAsync(tx =>
+            {
+                tx.Put(A, "debit");
+                return Task.FromResult(new TaskCompletionSource().Task);
+            })
+        );
+        Assert.Null(await client.GetAsync(A));
+    }
+
+    [Fact]
     public async Task TransactAsync_writes_nothing_when_an_asynchronous_function_returns_no_task()
     {
         var client = GetClient(remote: true);
