@@ -9,7 +9,7 @@ local floor, ceil, tointeger = math.floor, math.ceil, math.tointeger
 local type, rawget, rawset, select, tonumber, getinfo = type, rawget, rawset, select, tonumber, debug.getinfo
 
 local MAX_UNPACKED = 8000
-local MAX_INTEGER = 2.0 ^ 63
+local MAX_INTEGER, MAX_UNSIGNED = 2.0 ^ 63, 2.0 ^ 64
 
 -- The globals of a script, and the set of tables that it must not change.
 local globals, readonly = {}, {}
@@ -46,6 +46,8 @@ end
 
 local function to_number(value)
   local n = tonumber(value)
+  -- Lua 5.4 wraps a hexadecimal integer around at 64 bits, unless an exponent makes it a floating-point number.
+  if n and type(value) == "string" and #value > 17 then n = tonumber(string.match(value, "%S+") .. "p0") or n end
   if n then return n * 1.0 end
   return type(value) == "string" and #value < 10 and NON_FINITE[string.lower(value)] or nil
 end
@@ -240,8 +242,12 @@ function globals.tonumber(value, base)
   base = base and check_integer(base, 2, "tonumber")
   if not base or base == 10 then return to_number(value) end
   local text = check_string(value, 1, "tonumber")
-  local n = tonumber(base == 16 and string.match(text, "^0[xX](.*)") or text, base)
-  return n and n + (n < 0 and 2 * MAX_INTEGER or 0.0) -- The result is unsigned.
+  text = base == 16 and string.match(text, "^0[xX](.*)") or text
+  local n, magnitude = tonumber(text, base), 0.0
+  if not n then return nil end
+  -- As with strtoul, the result is unsigned, and is the largest value after an overflow.
+  for digit in string.gmatch(text, "%w") do magnitude = magnitude * base + tonumber(digit, base) end
+  return magnitude >= MAX_UNSIGNED and MAX_UNSIGNED or (n >> 32) * 2.0 ^ 32 + (n & 0xffffffff)
 end
 
 local function next_index(list, index)
@@ -315,9 +321,10 @@ function strings.rep(text, count)
   return result
 end
 
-local INTEGER_FORMATS = { c = "c", d = "d", i = "d", u = "d", o = "o", x = "x", X = "X" }
+local INTEGER_FORMATS = { c = true, d = true, i = true }
+local UNSIGNED_FORMATS = { u = true, o = true, x = true, X = true }
 local NUMBER_FORMATS = { e = true, E = true, f = true, g = true, G = true }
-local IGNORED_FLAGS = { s = "[^-]", c = "[^-]", d = "#", i = "#", u = "#", o = "[+ ]", x = "[+ ]", X = "[+ ]" }
+local IGNORED_FLAGS = { s = "[^-]", c = "[^-]", d = "#", i = "#", u = "[#+ ]", o = "[+ ]", x = "[+ ]", X = "[+ ]" }
 
 function strings.format(template, ...)
   template = check_string(template, 1, "format")
@@ -332,7 +339,10 @@ function strings.format(template, ...)
     position, used = last + 1, letter == "%" and used or used + 1
     local value, text = values[used], "%"
     if INTEGER_FORMATS[letter] then
-      text = format(options .. INTEGER_FORMATS[letter], check_integer(value, used + 1, "format"))
+      text = format(options .. letter, check_integer(value, used + 1, "format"))
+    elseif UNSIGNED_FORMATS[letter] then
+      local n = check_number(value, used + 1, "format")
+      text = format(options .. letter, truncate(n >= MAX_INTEGER and n - MAX_UNSIGNED or n))
     elseif NUMBER_FORMATS[letter] then
       text = format(options .. letter, check_number(value, used + 1, "format"))
     elseif letter == "s" then
