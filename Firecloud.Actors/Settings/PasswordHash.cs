@@ -63,7 +63,7 @@ internal sealed class PasswordHash
     /// <summary>Returns true if the password matches this hash. The check takes a few hundred milliseconds by design.</summary>
     /// <param name="password">The UTF-8 bytes of the password to check.</param>
     public bool Matches(ReadOnlySpan<byte> password) =>
-        CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash);
+        CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash) && password is not [.., 0]; // HMAC pads its key with zeros, so trailing zeros do not change the hash.
 
     /// <summary>Returns the hash in the format that is used in configuration files.</summary>
     public override string ToString() =>

@@ -224,6 +224,7 @@ public sealed class RespSecurityTests
         );
         Assert.True(users[0].Passwords[0].Matches("a password"u8));
         Assert.False(users[0].Passwords[0].Matches("a passwort"u8));
+        Assert.False(users[0].Passwords[0].Matches("a password\0"u8));
         Assert.Contains(
             "the user name appears twice",
             Assert
