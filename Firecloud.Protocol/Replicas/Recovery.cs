@@ -237,7 +237,8 @@ internal sealed class Recovery : IBulkTask
     /// <param name="getMemberName">A function that returns the display name of a member index.</param>
     public string DescribeProgress(Func<int, string> getMemberName)
     {
-        var ready = Incarnation == 0 ? OtherMembersWhere(i => _incarnationResponses[i] is not null) : Sources & RespondingMembers;
+        var responded = Incarnation == 0 ? OtherMembersWhere(i => _incarnationResponses[i] is not null) : Sources;
+        var ready = responded & RespondingMembers;
         var votes = _configuration.Votes;
         var missingMembers = string.Join(
             ", ",
@@ -336,7 +337,8 @@ internal sealed class Recovery : IBulkTask
 
     // A forced recovery invalidates the stores of all other members, so those must not be able to form a quorum of their own.
     // Without a source, it would replace the last copies of the data with an empty cluster.
-    private bool CanServeWith(MemberSet sources) => !sources.IsEmpty && _configuration.Votes.IsQuorum(sources | RecoveringMembers);
+    private bool CanServeWith(MemberSet sources) =>
+        !sources.IsEmpty && _configuration.Votes.IsQuorum(sources | RecoveringMembers);
 
     private void Finish()
     {
