@@ -72,7 +72,8 @@ internal static class ServerCommands
                 + "with those prefixes.",
             Atomicity =
                 "The count includes every write that completed before the command. An expired key can count until it is "
-                + "removed, about one second later.",
+                + "removed, about one second later. As with KEYS, a key that is created, renamed or deleted during the command "
+                + "may or may not count under each of its names.",
             Differences =
                 "The command is not allowed inside a transaction. It reads all keys while shards move between cells, or if the "
                 + "replicas of a quorum do not agree within about 250 ms, for example under heavy writes. For monitoring, use "
