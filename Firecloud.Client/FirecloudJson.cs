@@ -171,12 +171,17 @@ public static class FirecloudJson
         ArgumentNullException.ThrowIfNull(type);
         return Deserialize(await client.UpdateAsync(key, Apply, cancellationToken).ConfigureAwait(false), type)!;
 
-        EntryChange Apply(Entry? entry) =>
-            update(DeserializeForUpdate(entry, type)) is { } value
-                ? EntryChange.Set(Serialize(value, type), expiry)
-                : throw new InvalidOperationException(
+        EntryChange Apply(Entry? entry)
+        {
+            var value = update(DeserializeForUpdate(entry, type))
+                ?? throw new InvalidOperationException(
                     "The update function returned null. Nothing was written. To delete the key, use UpdateAsync and EntryChange.Delete."
                 );
+            var json = Serialize(value, type);
+            // If the value cannot be read back, fail before the write instead of after it.
+            _ = Deserialize(new Entry(json, EntryVersion.None), type);
+            return EntryChange.Set(json, expiry);
+        }
     }
 
     /// <summary>

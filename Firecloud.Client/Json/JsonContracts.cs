@@ -1,3 +1,4 @@
+using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
@@ -98,14 +99,14 @@ internal static class JsonContracts
     private static string? FindLoss(JsonTypeInfo type, bool hasAllMetadata)
     {
         if (type.Kind != JsonTypeInfoKind.Object)
-            return type.Type.IsGenericType && Stacks.Contains(type.Type.GetGenericTypeDefinition())
-                ? "A stack is read back in reverse order. Use a list."
-                : null;
+            return FindCollectionLoss(type.Type);
         if (
             !type.Options.IncludeFields && Array.Find(type.Type.GetFields(Public), field => IsOmitted(type, field)) is { } omitted
         )
             return $"The field {omitted.Name} is not stored. Make it a property, mark it with [JsonInclude] or [JsonIgnore], "
                 + "or set IncludeFields in the serializer options.";
+        if (type.Properties.Count == 0 && FindHiddenField(type, type.Type) is { } state)
+            return $"The type has no public property, so {state} is not stored. Make it public, or mark it with [JsonInclude].";
         // A getter-only property may expose a private field whose data would be lost. Reflection cannot show what a getter reads,
         // so the application must mark purely computed properties with [JsonIgnore].
         if (type.Properties.FirstOrDefault(property => IsDiscarded(type, property)) is not { } discarded)
@@ -117,6 +118,19 @@ internal static class JsonContracts
                 ? $"{unreadable}, and may depend on the private field {hidden}. {Remedy} "
                     + "If the field need not be stored, mark the field with [JsonIgnore] instead."
             : null;
+    }
+
+    private static string? FindCollectionLoss(Type type)
+    {
+        if (type.IsGenericType && Stacks.Contains(type.GetGenericTypeDefinition()))
+            return "A stack is read back in reverse order. Use a list.";
+        // The properties of the framework's own collections, such as Capacity, are not data.
+        var isBuiltIn = type.Namespace?.StartsWith("System.", StringComparison.Ordinal) == true;
+        if (isBuiltIn || type.BaseType is not { } parent || !parent.IsAssignableTo(typeof(IEnumerable)))
+            return null;
+        return Array.Find(type.GetMembers(Public | BindingFlags.DeclaredOnly), HoldsData) is { Name: var added }
+            ? $"Only the elements of a collection are stored, but not {added}. Make the collection a property of a class."
+            : FindCollectionLoss(parent);
     }
 
     private static bool IsOmitted(JsonTypeInfo type, FieldInfo field) =>
@@ -135,9 +149,12 @@ internal static class JsonContracts
 
     private static IEnumerable<string> GetDataMembers(Type type) =>
         type.GetMembers(Public)
-            .Where(member => type.IsAbstract || (FindSetter(member) is not null && !IsIgnored(member)))
+            .Where(member => type.IsAbstract || HoldsData(member))
             .Select(member => member.Name)
             .Concat(type.IsInterface ? type.GetInterfaces().SelectMany(GetDataMembers) : []);
+
+    private static bool HoldsData(MemberInfo member) =>
+        FindSetter(member) is not null && !IsIgnored(member) && (member as PropertyInfo)?.GetIndexParameters() is null or [];
 
     private static NotSupportedException CreateError(Type type, string reason) =>
         new($"JSON would lose data of {type}. {reason}");

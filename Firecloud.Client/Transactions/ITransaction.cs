@@ -6,7 +6,9 @@ namespace Firecloud.Client;
 /// </summary>
 public interface ITransaction
 {
-    /// <summary>Reads a key. The read sees this transaction's uncommitted writes, whose entries have no version yet.</summary>
+    /// <summary>
+    /// Reads a key. The read sees this transaction's uncommitted writes, whose version and expiration time are not assigned yet.
+    /// </summary>
     /// <param name="key">The key.</param>
     /// <returns>The entry, or null if the key does not exist.</returns>
     /// <exception cref="ArgumentException">The key is empty or reserved.</exception>

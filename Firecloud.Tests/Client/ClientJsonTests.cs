@@ -123,6 +123,8 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("property Total", () => _client.PutJsonAsync(_key, new Tally().Add(5), options: preserving)),
             ("property Total", () => _client.PutJsonAsync(_key, new NotifiedTally())),
             ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
+            ("so Balance is", () => _client.PutJsonAsync(_key, new Ledger())),
+            ("not Total", () => _client.PutJsonAsync(_key, new ResultPage())),
             ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
         ];
         foreach (var (reason, write) in cases)
@@ -184,6 +186,28 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     {
         await _client.PutJsonAsync(_key, new Login { Password = "secret" });
         Assert.Equal("""{"hasPassword":true}""", (await _client.GetAsync(_key))!.Text);
+    }
+
+    [Fact]
+    public async Task UpdateJson_writes_nothing_when_the_new_value_cannot_be_deserialized()
+    {
+        await Assert.ThrowsAsync<InvalidOperationException>(() => _client.UpdateJsonAsync<Account>(_key, _ => new Account(5)));
+        Assert.Null(await _client.GetAsync(_key));
+    }
+
+    internal sealed class Account(int deposit)
+    {
+        public int Balance { get; set; } = deposit;
+    }
+
+    internal sealed class Ledger
+    {
+        internal int Balance { get; set; }
+    }
+
+    internal sealed class ResultPage : List<int>
+    {
+        public int Total { get; set; }
     }
 
     internal class Feed
