@@ -61,9 +61,10 @@ internal sealed class PasswordHash
     }
 
     /// <summary>Returns true if the password matches this hash. The check takes a few hundred milliseconds by design.</summary>
+    /// <remarks>Trailing zero bytes are rejected, because HMAC pads its key with zeros and would ignore them.</remarks>
     /// <param name="password">The UTF-8 bytes of the password to check.</param>
     public bool Matches(ReadOnlySpan<byte> password) =>
-        CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash) && password is not [.., 0]; // HMAC pads its key with zeros, so trailing zeros do not change the hash.
+        CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash) && password is not [.., 0];
 
     /// <summary>Returns the hash in the format that is used in configuration files.</summary>
     public override string ToString() =>
