@@ -257,7 +257,7 @@ public sealed class FirecloudNode : IExtension, IStore
 
     /// <summary>
     /// Forces a stalled recovery to continue although too few members with intact data are reachable to form a quorum. Data that
-    /// exists only on the missing members is lost.
+    /// exists only on the missing members is lost. Make sure that those members are stopped.
     /// </summary>
     /// <param name="timeout">The maximum time to wait for the result.</param>
     /// <returns>A human-readable description of the result.</returns>

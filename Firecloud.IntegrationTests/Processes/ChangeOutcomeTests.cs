@@ -115,6 +115,19 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
+    public async Task Recover_command_is_refused_while_a_partitioned_member_is_running()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([3, 1, 1]);
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0);
+        await cluster.PartitionAsync([0, 1], [2]);
+        await cluster.UntilAsync(0, s => s is { State: "recovering", Members: [_, { Reachable: true }, { Reachable: false }] });
+        var run = await Command.RunAsync(Command.Host("recover", "--force", "--node", cluster.GetEndpoint(0)));
+        Assert.Contains($"cannot reach them: {cluster.GetEndpoint(2)}.", $"{run}", StringComparison.Ordinal);
+        Assert.Equal("recovering", (await cluster.Node(0).StatusAsync(Timeout)).State);
+    }
+
+    [Fact]
     public async Task Load_command_reports_an_unknown_outcome_when_interrupted_after_writing_keys()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);

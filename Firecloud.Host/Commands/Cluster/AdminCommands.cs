@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Firecloud.Client;
+using Firecloud.Host.Doctor;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Messages;
@@ -74,6 +75,11 @@ internal static class AdminCommands
         await using var client = await FirecloudClient.ConnectAsync([node], options, cancellationToken);
         // Use the node's own address from here on, because its status does not contain the alias that the user may have given.
         node = await client.Nodes.ResolveAsync(node, TimeSpan.FromSeconds(5), cancellationToken);
+        if (
+            adminCommand == AdminCommand.ForceRecovery
+            && await CheckForPartitionAsync(client, node, cancellationToken) is { } error
+        )
+            return Printer.PrintFailure("refused", error, json, ExitCodes.Refused);
         var reply = await client.Nodes.ExecuteCommandAsync(node, adminCommand, TimeSpan.FromSeconds(5), cancellationToken);
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
@@ -87,5 +93,36 @@ internal static class AdminCommands
                 cancellationToken
             );
         return Printer.PrintResult(json, ExitCodes.Success, reply.Message, ("message", reply.Message));
+    }
+
+    // A recovering node cannot tell a lost member from a partitioned one, which may still serve under a newer configuration.
+    private static async Task<string?> CheckForPartitionAsync(
+        FirecloudClient client,
+        string node,
+        CancellationToken cancellationToken
+    )
+    {
+        var survey = await ClusterSurvey.RunAsync(
+            client,
+            [node],
+            ClusterSurvey.DefaultTimeout,
+            isSufficient: null,
+            includesOtherCells: false,
+            cancellationToken
+        );
+        if (NodeProbeResult.Find(survey.Nodes, node).Status is not { } own)
+            return $"{node} did not report its status. Repeat the command. Nothing was changed.";
+        var partitioned = survey
+            .Statuses.Where(other => other.Cluster == own.Cluster)
+            .Select(other => other.Address)
+            .Except(
+                own.Members.Where(member => member.Reachable).Select(member => member.Address),
+                StringComparer.OrdinalIgnoreCase
+            )
+            .ToList();
+        return own.State == "recovering" && partitioned.Count > 0
+            ? $"These members are running, but {node} cannot reach them: {string.Join(", ", partitioned)}. Restore the "
+                + "connectivity, or stop them to give up their data. Nothing was changed."
+            : null;
     }
 }
