@@ -184,6 +184,7 @@ end
 -- Parts of the messages of errors that Lua 5.4 raises and Lua 5.1 does not.
 local NEWER_ERRORS = {
   "'for' step is zero", "attempt to perform 'n%", "has no integer representation", "string contains zeros", "invalid conversion",
+  "non-closable value",
 }
 local MAX_NEWER_ERROR_BYTES = 256
 
