@@ -71,7 +71,9 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         var (pending, lastWrite) = StartRead(key.CopyToKey());
         if (lastWrite is null)
             return ResultConverter.ToEntry(await pending!.ConfigureAwait(false));
-        return lastWrite.Value is { } value ? new Entry(value, EntryVersion.None) : null;
+        return ResultConverter.ToEntry(
+            new(ResultKind.Done) { Value = lastWrite.Value, ExpiresAt = lastWrite.ResolveExpiry(call.WallMs) }
+        );
     }
 
     public async Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken)

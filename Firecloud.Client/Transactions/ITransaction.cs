@@ -7,7 +7,8 @@ namespace Firecloud.Client;
 public interface ITransaction
 {
     /// <summary>
-    /// Reads a key. The read sees this transaction's uncommitted writes, whose version and expiration time are not assigned yet.
+    /// Reads a key. The read sees this transaction's uncommitted writes, whose entries have no version yet. Their expiration time
+    /// is estimated from the local clock.
     /// </summary>
     /// <param name="key">The key.</param>
     /// <returns>The entry, or null if the key does not exist.</returns>

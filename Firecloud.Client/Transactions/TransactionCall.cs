@@ -25,6 +25,9 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     // The failure of the last step, or null. It is volatile because the caller's transaction delegate may run concurrent reads.
     private volatile Failure? _failure;
 
+    /// <summary>Gets the wall-clock time of the client, in Unix milliseconds.</summary>
+    public long WallMs => store.Time.GetUtcNow().ToUnixTimeMilliseconds();
+
     private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);
 
     /// <summary>Reads a key with an ordinary get, and throws if that fails.</summary>

@@ -122,6 +122,19 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Fact]
+    public async Task TransactAsync_reads_the_expiration_of_its_own_write()
+    {
+        var entry = await Other.TransactAsync(tx =>
+        {
+            tx.Put(A, "value", TimeSpan.FromHours(1));
+            return tx.GetAsync(A);
+        });
+        var stored = await Other.GetAsync(A);
+        Assert.Equal(EntryVersion.None, entry!.Version);
+        Assert.Equal(stored!.ExpiresAt!.Value, entry.ExpiresAt!.Value, Timeout);
+    }
+
+    [Fact]
     public async Task TransactAsync_fails_when_its_function_returns_with_a_pending_read()
     {
         var client = GetClient(remote: true);

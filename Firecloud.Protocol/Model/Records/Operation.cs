@@ -328,8 +328,8 @@ internal record Operation
 
     private Decision ReplaceValue() => Decision.Write(Value, 0, false) with { ValueKind = ValueKind };
 
-    // Converts a relative expiration to an absolute time. The sum saturates at long.MaxValue instead of overflowing.
-    private long ResolveExpiry(long wallMs) =>
+    /// <summary>Converts a relative expiration to an absolute time. The sum saturates instead of overflowing.</summary>
+    internal long ResolveExpiry(long wallMs) =>
         !ExpiresFromNow || ExpiresAt == 0 ? ExpiresAt
         : ExpiresAt > long.MaxValue - wallMs ? long.MaxValue
         : wallMs + ExpiresAt;
