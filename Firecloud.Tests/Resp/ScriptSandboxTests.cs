@@ -203,7 +203,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData($"return {{unpack(setmetatable({{}}, {{__index = {Endless}}}), 1, 2)}}", "[]")]
     [InlineData($"return setmetatable({{}}, {{__index = {Endless}}})", "[]")]
     [InlineData($"error(setmetatable({{}}, {{__index = {Endless}, __tostring = {Endless}}}))", "-ERR unknown error")]
-    [InlineData($"local x <close> = setmetatable({{}}, {{__close = {Endless}}})", "-ERR user_script:1: variable 'x' got")]
+    [InlineData($"local x <close> = setmetatable({{}}, {{__close = {Endless}}})", "-ERR EVAL: The script caused an error")]
     [InlineData("local t = {} setmetatable(t, {__call = t})()", "-ERR user_script:1: attempt to call")]
     [InlineData("local t = {} return setmetatable(t, {__index = t}).x", "-ERR user_script:1: '__index' chain too long")]
     [InlineData("return setmetatable({}, {__index = function(t, k) return t[k] end}).x", "-ERR user_script:1: C stack overflow")]
