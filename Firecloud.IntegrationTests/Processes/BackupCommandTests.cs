@@ -61,7 +61,8 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         Assert.Contains("already has keys", (await RunAsync(3, lines.Output, ["import", "-"])).Errors, StringComparison.Ordinal);
         for (var i = 0; i < 50; i++)
             await node.Client.DeleteAsync($"key {i}");
-        var imported = await RunAsync(0, lines.Output, ["import", "-"]);
+        Assert.Contains("was backed up", (await RunAsync(3, lines.Output, ["import", "-"])).Errors, StringComparison.Ordinal);
+        var imported = await RunAsync(0, lines.Output, ["import", "-", "--ignore-versions"]);
         Assert.Contains("Imported 50 lines", imported.Output, StringComparison.Ordinal);
         Assert.Equal("välue 7", (await node.Client.GetAsync("key 7"))!.Text);
         var exportFile = Path.Combine(_directory, "lines");
