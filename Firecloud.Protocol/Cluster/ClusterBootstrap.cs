@@ -91,7 +91,7 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>
-    /// Copies state from the previous epoch's instance, so that a membership change does not restart the check for a stale store.
+    /// Copies state from the previous epoch's instance, so that a membership change does not restart the node's startup.
     /// </summary>
     /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
     /// <param name="unchangedSlots">The member slots that hold the same member in both epochs.</param>
@@ -104,6 +104,12 @@ internal sealed class ClusterBootstrap
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
             State = NodeState.Voting; // The other members have already confirmed that this store is current.
+        else if (previous is { State: NodeState.Recovering, StaleStoreReason: null } && State == NodeState.Waiting)
+        {
+            // The replica continues its recovery, and may complete it before the first heartbeat response of this epoch.
+            (State, ClusterId, InitialStoreIds) = (NodeState.Recovering, previous.ClusterId, previous.InitialStoreIds);
+            _progress = previous._progress;
+        }
     }
 
     /// <summary>

@@ -46,6 +46,20 @@ public class StateLossTests
     }
 
     [Fact]
+    public void Recovery_can_complete_before_the_first_heartbeat_response_of_a_new_epoch()
+    {
+        _nodes[1] = CreateNode(1, new StoreIdentity(21));
+        ExchangeAllHeartbeats();
+        var next = CreateNode(1, new StoreIdentity(21) { IsRecovering = true });
+        next.InheritFrom(_nodes[1], unchangedSlots: [0, 1, 2, 3]);
+
+        next.OnRecoveryProgress(null);
+
+        Assert.Equal((NodeState.Voting, _nodes[0].ClusterId), (next.State, next.ClusterId));
+        Assert.Equal(InitialStoreIds, next.InitialStoreIds);
+    }
+
+    [Fact]
     public void Stale_store_is_detected_when_a_peer_has_seen_a_write_batch_that_the_store_lacks()
     {
         ExchangeAllHeartbeats();
