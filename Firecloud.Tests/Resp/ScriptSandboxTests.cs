@@ -52,7 +52,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [Fact]
     public async Task Script_cannot_change_a_table_that_later_scripts_use()
     {
-        string[] tables = ["_G", "_ENV", "string", "table", "math", "bit", "cjson", "redis", "__join", "(...)"];
+        string[] tables = ["_G", "_ENV", "string", "table", "math", "bit", "cjson", "redis", "__join", "__length", "(...)"];
         string[] changes =
         [
             "t.x = 1",

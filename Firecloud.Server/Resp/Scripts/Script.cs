@@ -18,11 +18,11 @@ internal sealed partial class Script
     // Local variables are limited, because the Lua compiler compares each name with the locals of all enclosing functions.
     private const int MaxLocals = 2048;
 
-    // Prepended to every script to receive three arguments: the globals, a helper that formats numbers in concatenations, and a
-    // table that records the line of the latest return statement (see base.lua). _ENV is local, so that a script cannot replace
-    // the globals of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is
-    // not yet in scope.
-    private const string Prologue = "local _ENV, __join, __returned = ...; ";
+    // Prepended to every script to receive four arguments: the globals, helpers for the operators .. and #, and a table that
+    // records the line of the latest return statement (see base.lua). _ENV is local, so that a script cannot replace the globals
+    // of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is not yet in
+    // scope.
+    private const string Prologue = "local _ENV, __join, __length, __returned = ...; ";
 
     private Script(string hash, byte[] source, bool isReadOnly) => (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
 
@@ -116,7 +116,7 @@ internal sealed partial class Script
                 return true;
             if (token is not ['-', '-', ..])
                 expectsOperand =
-                    token is "return" or "and" or "or" or "not" or "if" or "elseif" or "while" or "until" or "in" or "..";
+                    token is "return" or "and" or "or" or "not" or "if" or "elseif" or "while" or "until" or "in" or ".." or "#";
         }
         return false;
     }
@@ -125,6 +125,7 @@ internal sealed partial class Script
         token switch
         {
             ".." => " .. __join .. ",
+            "#" => " __length ^ ",
             "return" => $"__returned.line = {line} return",
             // Lua 5.1 ignores a backslash that starts no escape sequence.
             ['"' or '\'', ..] => Escape().Replace(token, escape => escape.Groups[1].Success ? escape.Value : escape.Value[1..]),
@@ -132,11 +133,11 @@ internal sealed partial class Script
             _ => token,
         };
 
-    // Matches a long string or comment, a line comment, a quoted string, a name, a number, or a run of dots or colons. An
+    // Matches a long string or comment, a line comment, a quoted string, a name, a number, #, or a run of dots or colons. An
     // unterminated string extends to the end, so that the time is linear. The tokens must end where those of Lua do, or the
     // limits could be evaded.
     [GeneratedRegex(
-        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::""",
+        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|#""",
         RegexOptions.Singleline
     )]
     private static partial Regex Token();

@@ -126,6 +126,16 @@ end
 
 setmetatable(join, { __concat = concatenate, __newindex = reject_write, __metatable = false })
 
+-- Scripts receive no integers, whose arithmetic would wrap around. The host therefore rewrites `#a` as `length ^ a`.
+local function get_length(_, value)
+  local kind = type(value)
+  if kind == "table" or kind == "string" then return #value * 1.0 end
+  fail("attempt to get length of a " .. kind .. " value")
+end
+
+lib.length = setmetatable({}, { __pow = get_length, __newindex = reject_write, __metatable = false })
+readonly[lib.length] = {}
+
 -- Strings are converted to floating-point numbers in arithmetic.
 local arithmetic = {}
 for event, apply in pairs({
@@ -255,11 +265,23 @@ local function next_index(list, index)
   if value ~= nil then return index + 1, value end
 end
 
-function globals.ipairs(list) return next_index, check_table(list, 1, "ipairs"), 0 end
-function globals.pairs(map) return next, check_table(map, 1, "pairs"), nil end
+-- Lua 5.4 stores a whole number as an integer key, and its next function accepts that key only as an integer.
+local function next_entry(map, previous)
+  local key, value = next(map, type(previous) == "number" and tointeger(previous) or previous)
+  if key == nil then return nil end
+  return type(key) == "number" and key * 1.0 or key, value
+end
+
+function globals.next(map, previous) return next_entry(check_table(map, 1, "next"), previous) end
+function globals.ipairs(list) return next_index, check_table(list, 1, "ipairs"), 0.0 end
+function globals.pairs(map) return next_entry, check_table(map, 1, "pairs"), nil end
 function globals.rawset(map, key, value) return rawset(check_writable(map, 1, "rawset"), key, value) end
 function globals.rawget(map, key) return rawget(readonly[map] or map, key) end
-function globals.select(n, ...) return select(n == "#" and n or check_integer(n, 1, "select"), ...) end
+
+function globals.select(n, ...)
+  if n == "#" then return select(n, ...) * 1.0 end
+  return select(check_integer(n, 1, "select"), ...)
+end
 
 function globals.unpack(list, first, last)
   check_table(list, 1, "unpack")
@@ -277,16 +299,18 @@ function globals.collectgarbage(option)
 end
 
 globals.assert, globals.error = assert, error
-globals.next, globals.rawequal, globals.type, globals._VERSION = next, rawequal, type, "Lua 5.1"
+globals.rawequal, globals.type, globals._VERSION = rawequal, type, "Lua 5.1"
 
 -- The string library. The functions that use patterns are in patterns.lua.
 local strings = {}
 lib.strings, globals.string = strings, lib.protect(strings)
 
-for _, name in ipairs({ "len", "lower", "upper", "reverse" }) do
+for _, name in ipairs({ "lower", "upper", "reverse" }) do
   local native = string[name]
   strings[name] = function(text) return native(check_string(text, 1, name)) end
 end
+
+function strings.len(text) return #check_string(text, 1, "len") * 1.0 end
 
 function strings.sub(text, first, last)
   return sub(check_string(text, 1, "sub"), check_integer(first, 2, "sub"), check_integer(last, 3, "sub", -1))
@@ -294,10 +318,13 @@ end
 
 function strings.byte(text, first, last)
   text, first = check_string(text, 1, "byte"), check_integer(first, 2, "byte", 1)
-  if last == nil then return byte(text, first) end
-  text = sub(text, first, check_integer(last, 3, "byte"))
+  local code = last == nil and byte(text, first)
+  if code then return code * 1.0 end
+  text = sub(text, first, check_integer(last, 3, "byte", first))
   if #text >= MAX_UNPACKED then fail("stack overflow (string slice too long)") end
-  return byte(text, 1, -1)
+  local codes = { byte(text, 1, -1) }
+  for i = 1, #codes do codes[i] = codes[i] * 1.0 end
+  return unpack(codes)
 end
 
 function strings.char(...)
@@ -370,14 +397,14 @@ debug.setmetatable("", add_arithmetic({ __index = strings, __metatable = false }
 local tables = {}
 globals.table = lib.protect(tables)
 
-function tables.getn(list) return #check_table(list, 1, "getn") end
+function tables.getn(list) return #check_table(list, 1, "getn") * 1.0 end
 
 function tables.maxn(list)
   local max = 0
   for key in next, check_table(list, 1, "maxn") do
     if type(key) == "number" and key > max then max = key end
   end
-  return max
+  return max * 1.0
 end
 
 function tables.insert(list, ...)

@@ -153,7 +153,7 @@ local function get_captures(state, first, last)
   if state.items.captures == 0 and first then return sub(state.text, first, last) end
   local captures = {}
   for i = 1, state.items.captures do
-    captures[i] = state.stops[i] == POSITION and state.starts[i] or sub(state.text, state.starts[i], state.stops[i])
+    captures[i] = state.stops[i] == POSITION and state.starts[i] * 1.0 or sub(state.text, state.starts[i], state.stops[i])
   end
   return unpack(captures)
 end
@@ -168,7 +168,7 @@ local function find_plain(text, needle, from)
   while true do
     local first = find(text, head, from, true)
     if not first then return nil end
-    if sub(text, first, first + #needle - 1) == needle then return first, first + #needle - 1 end
+    if sub(text, first, first + #needle - 1) == needle then return first * 1.0, first + #needle - 1.0 end
     from = first + 1
   end
 end
@@ -180,7 +180,7 @@ function strings.find(text, pattern, start, is_plain)
   local state = create_state(text, pattern, "find", true)
   local first, last = search(state, start)
   if not first then return nil end
-  return first, last, get_captures(state)
+  return first * 1.0, last * 1.0, get_captures(state)
 end
 
 function strings.match(text, pattern, start)
@@ -242,5 +242,5 @@ function strings.gsub(text, pattern, replacement, max_count)
     copied, from, count = last, math.max(last, first) + 1, count + 1
   end
   parts[2 * count + 1] = sub(state.text, copied + 1)
-  return concat(parts), count
+  return concat(parts), count * 1.0
 end

@@ -246,7 +246,7 @@ return function(script, hash, keys, arguments, protocol)
   lib.reset() -- The previous script may have been stopped at any instruction.
   lib.is_seeded, failed_line, script_protocol, client_protocol = false, nil, 2, protocol
   globals.KEYS, globals.ARGV, lib.returned = keys, arguments, {}
-  local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.returned)
+  local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.length, lib.returned)
   globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
   lib.reset() -- An idle interpreter must not retain the script's data.
   if not succeeded then result = describe(result, hash) end
