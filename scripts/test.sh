@@ -59,6 +59,10 @@ report_skipped() {
 
 finish() {
     if ((skipped > 0)); then report_skipped; fi
+    if [[ -s "$results/failed" ]]; then
+        step "Failed tests"
+        sort "$results/failed"
+    fi
     local line="$passed passed, $failed failed"
     if ((skipped > 0)); then line+=", $skipped skipped"; fi
     step "Finished"
@@ -165,6 +169,8 @@ count_results() {
     if [[ -f "$file" ]]; then
         total="$(counter total "$file")" executed="$(counter executed "$file")" ok="$(counter passed "$file")"
         skipped_tests "$file" >> "$results/skipped"
+        sed -n 's/&quot;/"/g; s/.*<UnitTestResult .*testName="\(.*\)" computerName=.*outcome="Failed".*/\1/p' "$file" \
+            >> "$results/failed"
     fi
     passed=$((passed + ok))
     failed=$((failed + executed - ok))
