@@ -16,9 +16,9 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     /// <summary>The failure detection timeout multiplier at which a CPU starvation warning is logged.</summary>
     private const int StarvedMultiplier = 8;
 
-    private const long RelayWarningDelayUs = 2_000_000;
+    private const long RelayWarningMarginUs = 1_000_000;
 
-    private readonly RelayWarnings _relayWarnings = new(RelayWarningDelayUs);
+    private readonly RelayWarnings _relayWarnings = new(settings.Routes.HoldDownUs + RelayWarningMarginUs);
     private bool _isStarvationLogged;
     private long _internalErrors;
     private long _suspicions;
