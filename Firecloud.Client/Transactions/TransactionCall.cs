@@ -4,6 +4,7 @@ using Firecloud.Client.Keys;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Transactions;
 
@@ -26,7 +27,7 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     private volatile Failure? _failure;
 
     /// <summary>Gets the wall-clock time of the client, in Unix milliseconds.</summary>
-    public long WallMs => store.Time.GetUtcNow().ToUnixTimeMilliseconds();
+    public long WallMs => store.Time.UnixMs();
 
     private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);
 
