@@ -22,7 +22,9 @@ internal static class CellResumption
                 incarnation: epoch + 1,
                 epoch + 1
             ),
-            _ => Announce(record, rules.Suspension.GetResumeEpoch(epoch, placement.Map)),
+            _ => record
+                .WithPlacement(placement with { Status = PlacementStatus.Announcing })
+                .WithEpoch(rules.Suspension.GetResumeEpoch(epoch, placement.Map)),
         };
     }
 
@@ -35,14 +37,6 @@ internal static class CellResumption
         var map = record.Configuration.Placement.Map;
         var epoch = rules.Suspension.GetResumeEpoch(record.Configuration.Epoch, map);
         return Activate(record, map, incarnation: epoch, epoch);
-    }
-
-    // The announcement already reclaims the shards, so that a forgotten seal cannot take effect after a second loss of state.
-    private static ConfigurationRecord Announce(ConfigurationRecord record, uint epoch)
-    {
-        var placement = record.Configuration.Placement;
-        var map = placement.Map.Reclaim(placement.Cell, epoch);
-        return record.WithPlacement(placement with { Map = map, Status = PlacementStatus.Announcing }).WithEpoch(epoch);
     }
 
     private static ConfigurationRecord Activate(ConfigurationRecord record, ClusterMap map, uint incarnation, uint epoch)

@@ -112,18 +112,18 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         var (map, claimed) = (sender.Map, sender.Map.FindCell(sender.Cell)!.Configuration);
         // Ignore the sender if the local map lists entirely different members for its cell number and epoch. This can happen if
         // cell 0, which assigns the numbers, lost its state and assigned the same number twice.
-        if (
-            own.Map.FindCell(sender.Cell)?.Configuration is { } known
-            && known.Epoch == claimed.Epoch
-            && !known.Members.Any(member => claimed.Members.Any(member.HasSameAddress))
-        )
+        var known = own.Map.FindCell(sender.Cell)?.Configuration;
+        if (known?.Epoch == claimed.Epoch && !known.Members.Any(member => claimed.Members.Any(member.HasSameAddress)))
             return null;
         var isFirstMap =
             !own.Map.IsComplete
             && map.FindCell(own.Cell) is { } listed
             && listed.Members.Any(member => own.Map.FindCell(member) is not null);
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
-        return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasSafeCounters(map) ? current.Merge(map) : null;
+        if (map.ClusterId == 0 || !current.IsOfSameCluster(map) || !HasSafeCounters(map))
+            return null;
+        // A map from before the sender's announced epoch may contain a move that the sender has forgotten and will cancel.
+        return known?.Epoch > claimed.Epoch ? own.Map : current.Merge(map);
     }
 
     // Returns false if a map has implausibly high epochs, revisions or cell IDs, which a later increment could overflow.

@@ -133,16 +133,6 @@ public sealed class CellLossTests
     }
 
     [Fact]
-    public void Announcement_of_a_resuming_cell_supersedes_a_seal_that_it_has_forgotten()
-    {
-        var (map, store) = (SampleMaps.CreateMap(), new MemoryRecordStore(SampleMaps.Shards, Votes.MaxMembers));
-        var forced = ConfigurationSuccessors.AfterForcedRecovery(map.ToRecord(0).Configuration, store, 0, Rules.Protocol);
-        var announced = CellResumption.Advance(forced, Rules.Protocol).Configuration.Placement.Map;
-
-        Assert.Equal(0, announced.Merge(SampleMaps.CreateSealedMap()).Shards[SampleMaps.MovedShard].Cell);
-    }
-
-    [Fact]
     public void Cell_suspended_by_a_forced_recovery_rejects_a_newer_configuration_from_an_excluded_member()
     {
         var (map, store) = (SampleMaps.CreateMap(), new MemoryRecordStore(SampleMaps.Shards, Votes.MaxMembers));

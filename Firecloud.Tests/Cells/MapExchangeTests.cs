@@ -2,6 +2,7 @@ using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -98,6 +99,24 @@ public sealed class MapExchangeTests
         Run(seconds: 2);
 
         Assert.Equal(0, CreateSealedMap().Merge(_cells[1].Map).Shards[MovedShard].Cell);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Forgotten_move_takes_effect_only_if_it_reaches_the_target_before_the_announcement(bool isBefore)
+    {
+        Start(CreateMap(), CreateMap());
+        Suspend(0, PlacementStatus.Merging);
+        _cells[0] = new TestCell(CellResumption.Advance(_cells[0].Record, Rules.Protocol));
+        ClusterMap[] arrivals = isBefore ? [CreateSealedMap(), _cells[0].Map] : [_cells[0].Map, CreateSealedMap()];
+        var expectedCell = isBefore ? 1 : 0;
+
+        Assert.All(arrivals, map => Assert.True(HasResponse(map)));
+        Assert.Equal(expectedCell, _cells[1].Map.Shards[MovedShard].Cell);
+        Run(seconds: 2);
+
+        Assert.All(_cells, cell => Assert.Equal(expectedCell, cell.Map.Shards[MovedShard].Cell));
     }
 
     [Fact]
