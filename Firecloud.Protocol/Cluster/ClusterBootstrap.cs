@@ -100,6 +100,7 @@ internal sealed class ClusterBootstrap
         _freshness.InheritFrom(previous._freshness, unchangedSlots);
         if (previous._storeId != _storeId)
             return;
+        SetDiskFull(previous._diskFullMembers.Contains(_self));
         if (previous.State == NodeState.StoreFailed)
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)

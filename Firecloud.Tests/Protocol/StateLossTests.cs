@@ -46,6 +46,16 @@ public class StateLossTests
     }
 
     [Fact]
+    public void Member_still_reports_its_full_disk_in_a_new_epoch()
+    {
+        _nodes[1].SetDiskFull(true);
+        var next = CreateNode(1, CompleteStore(1));
+        next.InheritFrom(_nodes[1], unchangedSlots: [0, 1, 2, 3]);
+
+        Assert.True(next.OnHeartbeat(_nodes[0].CreateHeartbeat()).IsDiskFull);
+    }
+
+    [Fact]
     public void Recovery_can_complete_before_the_first_heartbeat_response_of_a_new_epoch()
     {
         _nodes[1] = CreateNode(1, new StoreIdentity(21));
