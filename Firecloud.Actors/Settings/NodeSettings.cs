@@ -172,6 +172,9 @@ internal sealed class NodeSettings
         for (var i = 0; i < configuration.Members.Count; i++)
         {
             text.Append(CultureInfo.InvariantCulture, $" {configuration.Members[i]}={configuration.Votes[i]}");
+            // Two forced recoveries from different survivors can reach the same epoch, but they discard different stores.
+            if (configuration.Members[i].JoinedInEpoch is > Epochs.ForcedRecoveryJump and var joined)
+                text.Append(CultureInfo.InvariantCulture, $" since {joined}");
         }
         return XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(text.ToString()));
     }

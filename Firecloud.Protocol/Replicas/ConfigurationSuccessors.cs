@@ -54,11 +54,15 @@ internal static class ConfigurationSuccessors
         return known.WithEpoch(epoch + Epochs.ForcedRecoveryJump) with { Revision = known.Revision };
     }
 
-    // A member that a forced recovery has discarded can return with a higher epoch, if the survivors had missed a restore.
+    // A member that a forced recovery has discarded can return with a higher epoch, if the survivors had missed a restore. A
+    // smaller difference stems from a replacement that the survivors missed, and must not keep their record from being installed.
     private static bool ListsDiscardedStore(ConfigurationRecord record, Configuration current) =>
         record
             .Configuration.Members.Zip(current.Members)
-            .Any(slot => slot.First != Member.Vacant && slot.First.JoinedInEpoch < slot.Second.JoinedInEpoch);
+            .Any(slot =>
+                slot.First != Member.Vacant
+                && slot.First.JoinedInEpoch + (Epochs.ForcedRecoveryJump / 2) < slot.Second.JoinedInEpoch
+            );
 
     private static ConfigurationRecord Suspend(ConfigurationRecord record, PlacementStatus status, ulong declaredClusterId)
     {

@@ -1,3 +1,4 @@
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -291,6 +292,28 @@ public class RecoveryTests
         _group.RunUntil(() => recovery.IsDone);
         Assert.Empty(recovery.DiscardedMembers);
         Assert.Equal(Make.Version(1, 2), _group.Get(0).Record.Version);
+    }
+
+    [Fact]
+    public void Discarded_member_installs_the_forced_configuration_although_it_knows_a_later_replacement()
+    {
+        var first = new ConfigurationRecord(Make.Configuration(shards: 1));
+        var replaced = first.WithEpoch(2).WithNewStores([2]);
+        var forced = first.WithEpoch(1 + Epochs.ForcedRecoveryJump).WithNewStores([0]);
+
+        Assert.True(_group.Stores[0].Identity.IsComplete);
+        Assert.True(ConfigurationSuccessors.MayFollow(forced, replaced.Configuration, _group.Stores[0]));
+    }
+
+    [Fact]
+    public void Forced_recoveries_that_discard_different_members_have_different_fingerprints()
+    {
+        var forced = new ConfigurationRecord(Make.Configuration(shards: 1)).WithEpoch(1 + Epochs.ForcedRecoveryJump);
+
+        Assert.NotEqual(
+            NodeSettings.Fingerprint(forced.WithNewStores([3]).Configuration),
+            NodeSettings.Fingerprint(forced.WithNewStores([1, 2]).Configuration)
+        );
     }
 
     [Fact]
