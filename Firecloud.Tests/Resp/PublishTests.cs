@@ -248,7 +248,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     [InlineData("local call = redis.call", true)]
     [InlineData("return _G['redis'].call('PUBLISH', 'c', 1)", true)]
     public void Script_translation_detects_whether_the_PUBLISH_result_may_be_used(string text, bool expected) =>
-        Assert.Equal(expected, Script.Translate(Make.Bytes(text)).MayUseReceiverCount);
+        Assert.Equal(expected, Script.Parse(Make.Bytes(text)).MayUseReceiverCount);
 
     [Fact]
     public async Task Node_ignores_messages_from_a_sender_that_is_not_a_member()

@@ -52,7 +52,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     public void Lua_script_is_rejected_when_it_declares_too_many_variables(string declaration)
     {
         Assert.Contains("but the limit is 2048. Use a table.", GetRefusal(Repeat(declaration, 683)), StringComparison.Ordinal);
-        Script.Translate(Encoding.ASCII.GetBytes(Repeat(declaration, 400)));
+        Script.Parse(Encoding.ASCII.GetBytes(Repeat(declaration, 400)));
     }
 
     [Theory]
@@ -61,7 +61,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     [InlineData("ARGV[1]:rep(200)", 1000, true)]
     public void LuaInterpreter_reports_the_large_objects_of_the_current_run(string text, int argumentBytes, bool expected)
     {
-        var script = Script.Translate(Encoding.ASCII.GetBytes(text));
+        var script = Script.Parse(Encoding.ASCII.GetBytes(text));
         using var interpreter = new LuaInterpreter(Settings);
         interpreter.Start(script, [], [new byte[argumentBytes]], protocol: 2);
         while (interpreter.Resume() != LuaStep.Done) { }
@@ -112,7 +112,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     private static string Repeat(string text, int count) => string.Concat(Enumerable.Repeat(text, count));
 
     private static string GetRefusal(string script) =>
-        Assert.Throws<ScriptStoppedException>(() => Script.Translate(Encoding.ASCII.GetBytes(script))).Message;
+        Assert.Throws<ScriptStoppedException>(() => Script.Parse(Encoding.ASCII.GetBytes(script))).Message;
 
     private sealed class IdlePipeline(GroupCommand command) : Pipeline([command], priority: 1)
     {

@@ -52,7 +52,21 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [Fact]
     public async Task Script_cannot_change_a_table_that_later_scripts_use()
     {
-        string[] tables = ["_G", "_ENV", "string", "table", "math", "bit", "cjson", "redis", "__join", "__length", "(...)"];
+        string[] tables =
+        [
+            "_G",
+            "_ENV",
+            "string",
+            "table",
+            "math",
+            "bit",
+            "cjson",
+            "redis",
+            "__join",
+            "__len51",
+            "__mod51",
+            "(...)",
+        ];
         string[] changes =
         [
             "t.x = 1",
@@ -154,7 +168,6 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("cjson.encode_max_depth(5)", "cjson.encode_max_depth")]
     [InlineData("redis.acl_check_cmd('GET', 'k')", "redis.acl_check_cmd")]
     [InlineData("local function f(...) return arg.n end f()", "table arg")]
-    [InlineData("local n = #KEYS % #ARGV", "Lua 5.4")]
     [InlineData("string.format('%5s', string.char(0))", "Lua 5.4")]
     [InlineData("redis.call('SCAN', 0)", "SCAN, which cannot be part of a transaction")]
     public async Task Script_is_stopped_and_writes_nothing_when_it_exceeds_a_limit(string body, string reason)
@@ -232,7 +245,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [Fact]
     public void LuaInterpreter_is_discarded_when_it_reaches_a_limit_in_code_that_cannot_be_suspended()
     {
-        var script = Script.Translate("for i = 1, ARGV[1] do end error('x')"u8.ToArray());
+        var script = Script.Parse("for i = 1, ARGV[1] do end error('x')"u8.ToArray());
         using var interpreter = new LuaInterpreter(new ScriptSettings(true, 10_000, 1000, 4 << 20));
         for (var count = 9000; count < 11_000; count++)
         {

@@ -266,7 +266,7 @@ internal sealed class LuaInterpreter : IDisposable
             return null;
         _main.Pop(1);
         // The text mode rejects bytecode, which Lua does not verify.
-        if (_main.LoadBuffer(script.Source, "@user_script", "t") != LuaStatus.OK)
+        if (_main.LoadBuffer(script.Translate(), "@user_script", "t") != LuaStatus.OK)
             return Encoding.UTF8.GetString(_main.ToBuffer(-1, callMetamethod: false));
         _main.PushNil(); // Clear the chunk's only upvalue (_ENV), so that the script cannot reach the real globals.
         _main.SetUpValue(-2, 1);

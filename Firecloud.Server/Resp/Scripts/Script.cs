@@ -18,19 +18,20 @@ internal sealed partial class Script
     // Local variables are limited, because the Lua compiler compares each name with the locals of all enclosing functions.
     private const int MaxLocals = 2048;
 
-    // Prepended to every script to receive four arguments: the globals, helpers for the operators .. and #, and a table that
+    // Prepended to every script to receive its arguments: the globals, helpers for the operators .., # and %, and a table that
     // records the line of the latest return statement (see base.lua). _ENV is local, so that a script cannot replace the globals
     // of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is not yet in
     // scope.
-    private const string Prologue = "local _ENV, __join, __length, __returned = ...; ";
+    private const string Prologue = "local _ENV, __join, __len51, __mod51, __returned = ...; ";
 
-    private Script(string hash, byte[] source, bool isReadOnly) => (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
+    private Script(string hash, ReadOnlyMemory<byte> source, bool isReadOnly) =>
+        (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
 
     /// <summary>Gets the SHA-1 hash of the original text, in lower-case hexadecimal digits.</summary>
     public string Hash { get; }
 
-    /// <summary>Gets the translated text, which has the same line numbers as the original.</summary>
-    public byte[] Source { get; }
+    /// <summary>Gets the original text without its header. The translation is not kept, because it can be much larger.</summary>
+    public ReadOnlyMemory<byte> Source { get; }
 
     /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
     public bool IsReadOnly { get; }
@@ -52,9 +53,9 @@ internal sealed partial class Script
         Convert.ToHexStringLower(SHA1.HashData(text));
 #pragma warning restore CA5350
 
-    /// <summary>Translates a script.</summary>
+    /// <summary>Validates a script and reads its flags.</summary>
     /// <exception cref="ScriptStoppedException">The script is too large, or its first line is invalid.</exception>
-    public static Script Translate(byte[] text)
+    public static Script Parse(byte[] text)
     {
         if (text.Length > MaxBytes)
             throw new ScriptStoppedException(
@@ -64,38 +65,44 @@ internal sealed partial class Script
         var header = source.StartsWith("#!", StringComparison.Ordinal) ? source.Split('\n', 2)[0] : "";
         if (header.Length > 0 && !Header().IsMatch(header))
             throw new ScriptStoppedException("The first line of the script is invalid. Use #!lua, optionally with flags=FLAG,….");
-        var (body, line, counted) = (source[header.Length..], 1, 0);
-        var (locals, isDeclaring, previousEnd) = (0, false, 0);
-        var translated = Token()
-            .Replace(body, token =>
-            {
-                branches += token.ValueSpan is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
-                // Count the declared variables. A declaration is a comma-separated list of names that starts at "local",
-                // "function" or "for", and ends at "=", ")" or "in".
-                var gap = body.AsSpan(previousEnd..token.Index);
-                var startsList = token.ValueSpan is "local" or "function" or "for";
-                isDeclaring = startsList || (isDeclaring && token.ValueSpan is not "in" && !gap.ContainsAny('=', ')'));
-                locals += startsList || (isDeclaring && gap.Contains(',')) ? 1 : 0;
-                previousEnd = token.Index + token.Length;
-                (line, counted) = (line + body.AsSpan(counted..token.Index).Count('\n'), token.Index);
-                return TranslateToken(token.Value, line);
-            });
+        var (body, locals, isDeclaring, previousEnd) = (source[header.Length..], 0, false, 0);
+        foreach (var match in Token().EnumerateMatches(body))
+        {
+            var token = body.AsSpan(match.Index, match.Length);
+            branches += token is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
+            // Count the declared variables. A declaration is a comma-separated list of names that starts at "local", "function"
+            // or "for", and ends at "=", ")" or "in".
+            var gap = body.AsSpan(previousEnd..match.Index);
+            var startsList = token is "local" or "function" or "for";
+            isDeclaring = startsList || (isDeclaring && token is not "in" && !gap.ContainsAny('=', ')'));
+            locals += startsList || (isDeclaring && gap.Contains(',')) ? 1 : 0;
+            previousEnd = match.Index + match.Length;
+        }
         if (locals > MaxLocals)
             throw new ScriptStoppedException(
                 $"The script declares {locals} variables and parameters, but the limit is {MaxLocals}. Use a table."
             );
         return branches <= MaxBranches
-            ? new Script(
-                ComputeHash(text),
-                Encoding.Latin1.GetBytes(Prologue + translated),
-                header.Contains("no-writes", StringComparison.Ordinal)
-            )
+            ? new Script(ComputeHash(text), text.AsMemory(header.Length), header.Contains("no-writes", StringComparison.Ordinal))
             {
                 MayUseReceiverCount = MayUsePublishResult(body),
             }
             : throw new ScriptStoppedException(
                 $"The script has {branches} uses of and, or, elseif and break, but the limit is {MaxBranches}. Use a table or a loop."
             );
+    }
+
+    /// <summary>Returns the script in Lua 5.4, with the same line numbers as the original.</summary>
+    public byte[] Translate()
+    {
+        var (body, line, counted) = (Encoding.Latin1.GetString(Source.Span), 1, 0);
+        return Encoding.Latin1.GetBytes(Prologue + Token().Replace(body, Replace));
+
+        string Replace(Match token)
+        {
+            (line, counted) = (line + body.AsSpan(counted..token.Index).Count('\n'), token.Index);
+            return TranslateToken(token.Value, line);
+        }
     }
 
     // A conservative check that returns false only if every redis call discards its result or is not a PUBLISH.
@@ -116,7 +123,19 @@ internal sealed partial class Script
                 return true;
             if (token is not ['-', '-', ..])
                 expectsOperand =
-                    token is "return" or "and" or "or" or "not" or "if" or "elseif" or "while" or "until" or "in" or ".." or "#";
+                    token
+                        is "return"
+                            or "and"
+                            or "or"
+                            or "not"
+                            or "if"
+                            or "elseif"
+                            or "while"
+                            or "until"
+                            or "in"
+                            or ".."
+                            or "#"
+                            or "%";
         }
         return false;
     }
@@ -125,7 +144,8 @@ internal sealed partial class Script
         token switch
         {
             ".." => " .. __join .. ",
-            "#" => " __length ^ ",
+            "#" => " __len51 ^ ",
+            "%" => "% __mod51 ^ ",
             "return" => $"__returned.line = {line} return",
             // Lua 5.1 ignores a backslash that starts no escape sequence.
             ['"' or '\'', ..] => Escape().Replace(token, escape => escape.Groups[1].Success ? escape.Value : escape.Value[1..]),
@@ -133,11 +153,11 @@ internal sealed partial class Script
             _ => token,
         };
 
-    // Matches a long string or comment, a line comment, a quoted string, a name, a number, #, or a run of dots or colons. An
+    // Matches a long string or comment, a line comment, a quoted string, a name, a number, #, %, or a run of dots or colons. An
     // unterminated string extends to the end, so that the time is linear. The tokens must end where those of Lua do, or the
     // limits could be evaded.
     [GeneratedRegex(
-        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|#""",
+        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|[#%]""",
         RegexOptions.Singleline
     )]
     private static partial Regex Token();

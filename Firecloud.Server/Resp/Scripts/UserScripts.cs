@@ -52,7 +52,7 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
             return cached;
         try
         {
-            var (script, interpreter) = (Script.Translate(text), Rent());
+            var (script, interpreter) = (Script.Parse(text), Rent());
             var syntaxError = interpreter.Compile(script);
             Return(interpreter);
             error = syntaxError is null ? null : $"ERR Error compiling script (new function): {syntaxError}";

@@ -143,7 +143,7 @@ for event, apply in pairs({
   __sub = function(a, b) return a - b end,
   __mul = function(a, b) return a * b end,
   __div = function(a, b) return a / b end,
-  __mod = function(a, b) return a % b end,
+  __mod = function(a, b) return a - a // b * b end,
   __pow = function(a, b) return a ^ b end,
   __unm = function(a) return -a end,
 }) do
@@ -155,6 +155,23 @@ for event, apply in pairs({
     fail("attempt to perform arithmetic on a " .. (a and type(right) or type(left)) .. " value")
   end
 end
+
+-- The remainder of Lua 5.4 differs in its rounding and in the sign of zero. The host rewrites `a % b` as `a % divisor ^ b`.
+local divisor, convert_and_get_remainder = {}, arithmetic.__mod
+readonly[divisor], lib.divisor = {}, divisor
+
+local function store_divisor(_, value)
+  right_operand = value
+  return divisor
+end
+
+function arithmetic.__mod(a)
+  local b = right_operand
+  if type(a) == "number" and type(b) == "number" then return a - a // b * b end
+  return convert_and_get_remainder(a, b)
+end
+
+setmetatable(divisor, { __pow = store_divisor, __mod = arithmetic.__mod, __newindex = reject_write, __metatable = false })
 
 local function add_arithmetic(meta)
   for event, method in next, arithmetic do meta[event] = method end

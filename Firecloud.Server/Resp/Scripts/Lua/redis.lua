@@ -183,8 +183,7 @@ end
 
 -- Parts of the messages of errors that Lua 5.4 raises and Lua 5.1 does not.
 local NEWER_ERRORS = {
-  "'for' step is zero", "attempt to perform 'n%", "has no integer representation", "string contains zeros", "invalid conversion",
-  "non-closable value",
+  "'for' step is zero", "has no integer representation", "string contains zeros", "invalid conversion", "non-closable value",
 }
 local MAX_NEWER_ERROR_BYTES = 256
 
@@ -246,7 +245,7 @@ return function(script, hash, keys, arguments, protocol)
   lib.reset() -- The previous script may have been stopped at any instruction.
   lib.is_seeded, failed_line, script_protocol, client_protocol = false, nil, 2, protocol
   globals.KEYS, globals.ARGV, lib.returned = keys, arguments, {}
-  local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.length, lib.returned)
+  local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.length, lib.divisor, lib.returned)
   globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
   lib.reset() -- An idle interpreter must not retain the script's data.
   if not succeeded then result = describe(result, hash) end
