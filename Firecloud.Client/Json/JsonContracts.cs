@@ -1,8 +1,10 @@
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
+using System.Collections.Specialized;
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
+using System.Runtime.CompilerServices;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 
@@ -18,6 +20,7 @@ internal static class JsonContracts
 
     private static readonly Type[] Stacks =
     [
+        typeof(Stack),
         typeof(Stack<>),
         typeof(ConcurrentStack<>),
         typeof(ImmutableStack<>),
@@ -39,6 +42,8 @@ internal static class JsonContracts
             type.OnSerializing = type.OnDeserialized = _ => throw CreateError(type.Type, loss);
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
             type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType(), hasAllMetadata);
+        else if (type is { Kind: not JsonTypeInfoKind.Object, Type: { IsClass: true, IsSealed: false } })
+            type.OnSerializing += value => RejectDerivedCollection(type.Type, value.GetType());
     }
 
     // Finds a private field whose data would be lost, because no deserialized or ignored property has a matching name.
@@ -77,7 +82,7 @@ internal static class JsonContracts
         );
 
     private static bool IsNeverRead(JsonPropertyInfo property) =>
-        property is { Get: not null, Set: null, AssociatedParameter: null, IsExtensionData: false }
+        property is { Get: not null, Set: null, AssociatedParameter: null }
         && property.AttributeProvider is MemberInfo member
         && !(member is FieldInfo ? property.Options.IgnoreReadOnlyFields : property.Options.IgnoreReadOnlyProperties)
         && !IsIgnored(member);
@@ -122,15 +127,30 @@ internal static class JsonContracts
 
     private static string? FindCollectionLoss(Type type)
     {
-        if (type.IsGenericType && Stacks.Contains(type.GetGenericTypeDefinition()))
+        var definition = type.IsGenericType ? type.GetGenericTypeDefinition() : type;
+        if (Stacks.Contains(definition))
             return "A stack is read back in reverse order. Use a list.";
+        if (definition == typeof(IGrouping<,>) || definition == typeof(NameValueCollection))
+            return "The keys and the values cannot both be stored. Use a dictionary.";
         // The properties of the framework's own collections, such as Capacity, are not data.
         var isBuiltIn = type.Namespace?.StartsWith("System.", StringComparison.Ordinal) == true;
-        if (isBuiltIn || type.BaseType is not { } parent || !parent.IsAssignableTo(typeof(IEnumerable)))
+        if (isBuiltIn || type.BaseType is not { } parent || type.IsDefined(typeof(CompilerGeneratedAttribute)))
             return null;
-        return Array.Find(type.GetMembers(Public | BindingFlags.DeclaredOnly), HoldsData) is { Name: var added }
+        var addsState =
+            parent.IsAssignableTo(typeof(IEnumerable)) && type.GetFields(Private | BindingFlags.DeclaredOnly).Length > 0;
+        return Array.Find(type.GetMembers(Public | BindingFlags.DeclaredOnly), IsLost) is { Name: var added }
             ? $"Only the elements of a collection are stored, but not {added}. Make the collection a property of a class."
             : FindCollectionLoss(parent);
+
+        bool IsLost(MemberInfo member) =>
+            member.Name is not ("Item" or "Count" or "Capacity" or "Comparer" or "IsReadOnly")
+            && (HoldsData(member) || (addsState && member is PropertyInfo && !IsIgnored(member)));
+    }
+
+    private static void RejectDerivedCollection(Type declared, Type actual)
+    {
+        if (actual != declared && FindCollectionLoss(actual) is { } loss)
+            throw CreateError(actual, loss);
     }
 
     private static bool IsOmitted(JsonTypeInfo type, FieldInfo field) =>

@@ -125,6 +125,9 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
             ("so Balance is", () => _client.PutJsonAsync(_key, new Ledger())),
             ("not Total", () => _client.PutJsonAsync(_key, new ResultPage())),
+            ("not Total", () => _client.PutJsonAsync<List<int>>(_key, new ResultPage())),
+            ("Only the elements", () => _client.PutJsonAsync(_key, new Newtonsoft.Json.Linq.JObject { ["a"] = 1 })),
+            ("Use a dictionary", () => _client.PutJsonAsync(_key, Enumerable.Range(0, 3).GroupBy(n => n % 2).ToList())),
             ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
         ];
         foreach (var (reason, write) in cases)
@@ -250,7 +253,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     internal sealed record Keeping(int Count)
     {
         [JsonExtensionData]
-        public Dictionary<string, object>? Others { get; set; }
+        public Dictionary<string, object> Others { get; } = [];
     }
 
     internal class Tally
