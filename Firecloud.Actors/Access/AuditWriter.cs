@@ -55,14 +55,14 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
         bytes.Length <= MaxArgumentBytes ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxArgumentBytes))}…";
 
     /// <summary>
-    /// Writes one entry. It lists all arguments, on several lines if necessary. Only a refused command, which had no effect, is
-    /// cut off after the first line.
+    /// Writes an audit entry, splitting a long argument list across several lines. For a refused command, writes only the first
+    /// line.
     /// </summary>
     /// <param name="user">The name of the principal that sent the command.</param>
     /// <param name="clientAddress">The address of the client, which may contain a host name that the client chose.</param>
     /// <param name="outcome">The outcome of the command.</param>
     /// <param name="command">The name of the command, which must not come from the client.</param>
-    /// <param name="arguments">The keys or arguments, which are escaped and truncated.</param>
+    /// <param name="arguments">The keys or arguments, each of which is escaped and truncated.</param>
     public void Write(string user, object? clientAddress, string outcome, string command, IReadOnlyList<byte[]> arguments)
     {
         var address = FormatArgument(Encoding.UTF8.GetBytes($"{clientAddress}"));

@@ -112,7 +112,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     /// <summary>Marks an unreachable node as unverified, because a node of another cluster may take over its address.</summary>
     public void OnUnreachable(Address node) => _verified.Remove((node.Host, node.Port));
 
-    /// <summary>Returns false if a member's address may lead to a node of another cluster.</summary>
+    /// <summary>Returns true if the client may use a member's address without the risk of reaching another cluster.</summary>
     public bool MayUse(Address node) =>
         !_refused.Contains((node.Host, node.Port))
         && (!_peers.HasForwardedPeers || _verified.Contains((node.Host, node.Port)) || (ClusterId == 0 && Contains(node)));

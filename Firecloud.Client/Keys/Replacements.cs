@@ -28,7 +28,7 @@ internal static class Replacements
             var result = await store.CallAsync(key, write, state => state, token).ConfigureAwait(false);
             if (result.Outcome != Outcome.NeedsTree)
                 return ResultConverter.ToReplaceResult(result);
-            // The value is a B-tree. Read its elements before replacing it, because its pages can then be garbage-collected.
+            // The value is a B-tree. Read its elements first, because its pages may be garbage-collected once it is replaced.
             var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
             var elements = await reader.ReadAllAsync().ConfigureAwait(false);
             if (!ValueKinds.IsTree(reader.State.ValueKind))

@@ -138,7 +138,7 @@ internal sealed class SecureCluster : IAsyncDisposable
             )
             {
                 if (clock.Elapsed > RecoveryTimeout)
-                    throw new TimeoutException($"{address} did not see all members vote within {RecoveryTimeout}.");
+                    throw new TimeoutException($"{address} did not report all members as voting within {RecoveryTimeout}.");
                 await Task.Delay(500, Cells.Stop);
             }
         }

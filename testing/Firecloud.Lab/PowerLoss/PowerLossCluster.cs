@@ -126,7 +126,7 @@ internal sealed class PowerLossCluster
         }
         catch (StoreRefusedException e)
         {
-            Assert.Fail($"Node {node} does not start: {e.Message}");
+            Assert.Fail($"Node {node} failed to start: {e.Message}");
         }
         return FileJournal.Position;
     }
