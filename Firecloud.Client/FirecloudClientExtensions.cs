@@ -55,8 +55,9 @@ public static class FirecloudClientExtensions
         return client.TransactAsync(
             async transaction =>
             {
-                await body(transaction).ConfigureAwait(false);
-                return true;
+                var task = body(transaction);
+                await task.ConfigureAwait(false);
+                return task as Task<Task>; // A nested task makes the transaction fail.
             },
             cancellationToken
         );

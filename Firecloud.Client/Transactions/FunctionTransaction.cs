@@ -68,12 +68,11 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
 
     public async Task<Entry?> GetAsync(StoreKey key)
     {
-        var (pending, lastWrite) = StartRead(key.CopyToKey());
+        var (pending, lastWrite, lastExpiryChange) = StartRead(key.CopyToKey());
         if (lastWrite is null)
             return ResultConverter.ToEntry(await pending!.ConfigureAwait(false));
-        return ResultConverter.ToEntry(
-            new(ResultKind.Done) { Value = lastWrite.Value, ExpiresAt = lastWrite.ResolveExpiry(call.WallMs) }
-        );
+        var expiresAt = lastExpiryChange?.ResolveExpiry(call.WallMs) ?? (await pending!.ConfigureAwait(false)).ExpiresAt;
+        return ResultConverter.ToEntry(new(ResultKind.Done) { Value = lastWrite.Value, ExpiresAt = expiresAt });
     }
 
     public async Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken)
@@ -94,7 +93,7 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             lock (_keys)
             {
                 // The code that follows an unfinished operation may write, so a commit could apply only a part of the function.
-                if (result is not Task && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
+                if (result is not (Task or ValueTask) && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
                     return result;
             }
             throw new InvalidOperationException(
@@ -108,17 +107,21 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         }
     }
 
-    private (Task<OperationResult>? Pending, Operation? LastWrite) StartRead(Key key)
+    private (Task<OperationResult>? Pending, Operation? LastWrite, Operation? LastExpiryChange) StartRead(Key key)
     {
         lock (_keys)
         {
             var use = Use(key);
-            if (use.Writes.Count > 0)
-                return (null, use.Writes[^1]);
+            if (
+                use.Writes.FindLast(write => write is not { Kind: OperationKind.Update, Update.Expiry: ExpiryRule.Keep }) is
+                { } change
+            )
+                return (null, use.Writes[^1], change);
             if (use.Read is null && known is not null && !known.ContainsKey(key))
                 _usedOtherKey.TrySetResult();
             return (
                 use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key),
+                use.Writes.LastOrDefault(),
                 null
             );
         }

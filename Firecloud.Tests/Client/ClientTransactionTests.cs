@@ -132,6 +132,12 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         var stored = await Other.GetAsync(A);
         Assert.Equal(EntryVersion.None, entry!.Version);
         Assert.Equal(stored!.ExpiresAt!.Value, entry.ExpiresAt!.Value, Timeout);
+
+        await Other.TransactAsync(async tx =>
+        {
+            tx.Put(A, "kept", Expiry.Keep);
+            Assert.Equal(stored.ExpiresAt, (await tx.GetAsync(A))!.ExpiresAt);
+        });
     }
 
     [Fact]
@@ -150,13 +156,13 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     public async Task TransactAsync_writes_nothing_when_its_function_returns_a_nested_task()
     {
         var client = GetClient(remote: true);
-        await Assert.ThrowsAsync<InvalidOperationException>(() =>
-            client.TransactAsync(tx =>
-            {
-                tx.Put(A, "debit");
-                return Task.FromResult(new TaskCompletionSource().Task);
-            })
-        );
+        Func<ITransaction, Task<Task>> function = tx =>
+        {
+            tx.Put(A, "debit");
+            return Task.FromResult(new TaskCompletionSource().Task);
+        };
+        await Assert.ThrowsAsync<InvalidOperationException>(() => client.TransactAsync(function));
+        await Assert.ThrowsAsync<InvalidOperationException>(() => client.TransactAsync((Func<ITransaction, Task>)function));
         Assert.Null(await client.GetAsync(A));
     }
 
