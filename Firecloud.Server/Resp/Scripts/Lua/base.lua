@@ -47,7 +47,9 @@ end
 local function to_number(value)
   local n = tonumber(value)
   -- Lua 5.4 wraps a hexadecimal integer around at 64 bits, unless an exponent makes it a floating-point number.
-  if n and type(value) == "string" and #value > 17 then n = tonumber(string.match(value, "%S+") .. "p0") or n end
+  if n and type(value) == "string" and #value > 17 and find(value, "[xX]") then
+    n = tonumber(string.match(value, "%S+") .. "p0") or n
+  end
   if n then return n * 1.0 end
   return type(value) == "string" and #value < 10 and NON_FINITE[string.lower(value)] or nil
 end
@@ -67,7 +69,7 @@ local function check_number(value, position, name) return to_number(value) or wr
 
 local function check_integer(value, position, name, default)
   if value == nil and default then return default end
-  return tointeger(value) or truncate(check_number(value, position, name))
+  return type(value) == "number" and tointeger(value) or truncate(check_number(value, position, name))
 end
 
 local function check_table(value, position, name)
@@ -269,9 +271,10 @@ function globals.tonumber(value, base)
   base = base and check_integer(base, 2, "tonumber")
   if not base or base == 10 then return to_number(value) end
   local text = check_string(value, 1, "tonumber")
-  text = base == 16 and string.match(text, "^0[xX](.*)") or text
+  text = base == 16 and string.gsub(text, "^(%s*[-+]?)0[xX]", "%1") or text
   local n, magnitude = tonumber(text, base), 0.0
   if not n then return nil end
+  if n >= 0 and #text <= 12 then return n * 1.0 end -- Twelve digits cannot overflow in any base.
   -- As with strtoul, the result is unsigned, and is the largest value after an overflow.
   for digit in string.gmatch(text, "%w") do magnitude = magnitude * base + tonumber(digit, base) end
   return magnitude >= MAX_UNSIGNED and MAX_UNSIGNED or (n >> 32) * 2.0 ^ 32 + (n & 0xffffffff)
