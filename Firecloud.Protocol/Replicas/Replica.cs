@@ -21,6 +21,9 @@ internal sealed class Replica
     // The maximum number of bulk work steps between disk syncs, which bounds the memory used by unsynced changes.
     private const int MaxBulkStepsPerSync = 4;
 
+    // Pages for another replica restore fault tolerance, so they take priority. The limit keeps backups from timing out.
+    private const int MaxConsecutiveRepairPages = 3;
+
     private readonly int _self;
     private Member _member; // The member that this replica represents, even if it has since been removed.
     private readonly IRecordStore _store;
@@ -36,6 +39,7 @@ internal sealed class Replica
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
     private RangePageQueue _bulkPageQueue = null!;
+    private RangePageQueue _repairPageQueue = null!; // The requests of recoveries and repair passes.
     private RangePageQueue _pageQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
@@ -53,6 +57,7 @@ internal sealed class Replica
     private bool _hasRunBulkStep; // True if a step of bulk work has run since the latest sync started.
     private int _bulkStepsDuringSync;
     private int _nextBulkTask;
+    private int _consecutiveRepairPages;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -239,8 +244,16 @@ internal sealed class Replica
     public void OnIngest(Ingest ingest, Member sender) => _ingests.Add(ingest, sender);
 
     /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
-    public void OnRangePageRequest(RangePageRequest request) =>
-        (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
+    public void OnRangePageRequest(RangePageRequest request)
+    {
+        var queue = request.Reader switch
+        {
+            PageReader.Client => _pageQueue,
+            PageReader.Replica => _repairPageQueue,
+            _ => _bulkPageQueue,
+        };
+        queue.Add(request);
+    }
 
     /// <summary>
     /// Handles a backup's snapshot request. The response is sent directly, because <see cref="Flush"/> returns nothing while the
@@ -439,7 +452,7 @@ internal sealed class Replica
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
-        (_pageQueue, _bulkPageQueue) = (new RangePageQueue(ServeRangePage), new RangePageQueue(ServeRangePage));
+        (_pageQueue, _repairPageQueue, _bulkPageQueue) = (new(ServeRangePage), new(ServeRangePage), new(ServeRangePage));
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _ingests = new IngestQueue(_store, configuration, _self, _afterSync, _rules);
@@ -465,8 +478,11 @@ internal sealed class Replica
     }
 
     // Returns the bulk task whose turn it is, or null if no task has work.
-    private IBulkTask? FindBulkTask(out int index)
+    private IBulkTask? FindBulkTask(out int nextTurn)
     {
+        nextTurn = _nextBulkTask;
+        if (_repairPageQueue.HasWork && _consecutiveRepairPages < MaxConsecutiveRepairPages)
+            return _repairPageQueue;
         var canStore = !DiskSpace.IsFull;
         ReadOnlySpan<IBulkTask?> tasks =
         [
@@ -477,21 +493,24 @@ internal sealed class Replica
             _ingests.HasWork && canStore && CanVote ? _ingests : null,
             DiskSpace.IsExhausted ? null : _eraser,
         ];
-        for (index = _nextBulkTask % tasks.Length; index < 2 * tasks.Length; index++)
+        for (var i = 0; i < tasks.Length; i++)
         {
-            if (tasks[index % tasks.Length] is { HasWork: true } task)
+            var task = tasks[nextTurn];
+            nextTurn = (nextTurn + 1) % tasks.Length;
+            if (task is { HasWork: true })
                 return task;
         }
-        return null;
+        return _repairPageQueue.HasWork ? _repairPageQueue : null;
     }
 
     private void RunBulkStep()
     {
-        var task = FindBulkTask(out var index)!;
+        var task = FindBulkTask(out var nextTurn)!;
         var couldVote = CanVote;
         using (Pacer.Measure())
             task.Step();
-        (_nextBulkTask, _hasRunBulkStep) = (index + 1, true);
+        (_nextBulkTask, _hasRunBulkStep) = (nextTurn, true);
+        _consecutiveRepairPages = task == _repairPageQueue ? _consecutiveRepairPages + 1 : 0;
         _bulkStepsDuringSync += _isSyncing ? 1 : 0;
         if (!couldVote && CanVote)
         {

@@ -73,6 +73,25 @@ public class ReplicaTests
     }
 
     [Fact]
+    public void Recovery_pages_get_three_of_four_bulk_steps()
+    {
+        for (var nonce = 0ul; nonce < 7; nonce++)
+        {
+            var reader = nonce < 3 ? PageReader.Reconfigurator : PageReader.Replica;
+            _replica.OnRangePageRequest(PageRequest(nonce, KeyInterval.All) with { Reader = reader });
+        }
+
+        var served = new List<ulong>();
+        while (_replica.HasOutput)
+        {
+            served.AddRange(_replica.Flush().AfterSync.Select(sent => Assert.IsType<RangePage>(sent.Message).Nonce));
+            Sync();
+        }
+
+        Assert.Equal([3ul, 4, 5, 0, 6, 1, 2], served);
+    }
+
+    [Fact]
     public void Range_page_waits_for_a_pending_sync_only_if_one_of_its_records_is_unsynced()
     {
         Send(0, ReplicaOperation.Accept);
