@@ -19,6 +19,7 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
     public static readonly Metric P99 = new("p99", "p99 of successful operations (ms)", 10);
     public static readonly Metric Throughput = new("throughput", "Successful operations per second", null);
     public static readonly Metric Cpu = new("cpu", "Processor use (cores)", 0.02);
+    public static readonly Metric Steal = new("steal", "Processor time withheld by the hypervisor (cores)", null);
     public static readonly Metric Collections = new(
         "collections",
         "Total pause for garbage collection (s)",
@@ -37,6 +38,7 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
         P99,
         Throughput,
         Cpu,
+        Steal,
         Collections,
         new("keys", "Keys", 0, "firecloud_keys"),
         new("tombstones", "Backlog: tombstones", 500, "firecloud_tombstones"),

@@ -19,6 +19,7 @@ internal sealed class Sampler(LoadRunner load)
 
     private readonly Dictionary<string, (int Process, TimeSpan Cpu, DateTime At)> _previous = [];
     private (DateTime At, Dictionary<int, double> Seconds) _cpu = (DateTime.UtcNow, []);
+    private (DateTime At, TimeSpan Total)? _steal;
 
     public async Task RunAsync()
     {
@@ -93,6 +94,7 @@ internal sealed class Sampler(LoadRunner load)
             load.Log.Measure(Metric.Throughput.Name, workload.Key, sorted.Length / Interval.TotalSeconds);
         }
         load.Cluster.CollectLogs();
+        SampleStealTime();
         SampleProcess(Clients, Environment.ProcessId);
         foreach (var node in load.Cluster.Cells.Nodes.RunningNodes)
         {
@@ -127,6 +129,16 @@ internal sealed class Sampler(LoadRunner load)
             var sum = lines[metric.Source!].Sum(line => double.Parse(line.Split(' ')[^1], CultureInfo.InvariantCulture));
             load.Log.Measure(metric.Name, series, sum / metric.Unit);
         }
+    }
+
+    // The eighth number in /proc/stat is the steal time, in units of 10 ms. See proc_stat(5).
+    private void SampleStealTime()
+    {
+        var ticks = File.ReadLines("/proc/stat").First().Split(' ', StringSplitOptions.RemoveEmptyEntries)[8];
+        var (now, total) = (DateTime.UtcNow, TimeSpan.FromMilliseconds(10 * long.Parse(ticks, CultureInfo.InvariantCulture)));
+        if (_steal is { } previous)
+            load.Log.Measure(Metric.Steal.Name, "machine", (total - previous.Total) / (now - previous.At));
+        _steal = (now, total);
     }
 
     private void SampleProcess(string series, int id)
