@@ -182,6 +182,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         _server = await RespServer.StartAsync(cluster.System(0), cluster.Node(0), time: _time);
         var (served, revoked) = (await BlockAsync("BRPOPLPUSH @ @2 0"), await BlockAsync("BLPOP @3 0"));
         _time.Advance(TimeSpan.FromSeconds(3));
+        _time.Advance(TimeSpan.FromSeconds(1)); // A timeout takes effect at the next check.
         await (await ConnectAsync("app")).ExecuteAsync("RPUSH", _key, "a");
         Assert.Equal("\"a\"", await served.ReadAsync());
 

@@ -196,6 +196,25 @@ public sealed class RespLoginTests
     }
 
     [Fact]
+    public async Task Login_timeout_leaves_time_to_read_a_login_after_a_process_pause()
+    {
+        var (hash, time) = (PasswordHash.Create("open sesame"u8.ToArray(), 1000), new FakeTimeProvider());
+        await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"default {hash} admin\"]", 1);
+        await using var server = await RespServer.StartAsync(cluster.System(0), cluster.Node(0), time: time);
+        await using var client = await RespTestClient.ConnectAsync(server.Address.Port);
+        await using var silent = await RespTestClient.ConnectAsync(server.Address.Port);
+        Assert.StartsWith("-NOAUTH", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
+        Assert.StartsWith("-NOAUTH", await silent.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
+
+        time.Advance(TimeSpan.FromMinutes(1));
+        Assert.Equal("+OK", await client.ExecuteAsync("AUTH", "open sesame"));
+        time.Advance(TimeSpan.FromSeconds(1));
+
+        Assert.Null(await silent.ReadAsync());
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+    }
+
+    [Fact]
     public async Task Unauthenticated_connections_have_a_separate_limit_and_a_login_timeout()
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);

@@ -41,6 +41,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     private readonly ITimer _timeoutTimer;
     private readonly ServerTls? _tls;
     private readonly ClientIds _ids = new(TimeProvider.System);
+    private long _lastTimeoutCheckMs;
 
     private RespServer(
         ActorSystem system,
@@ -71,7 +72,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
-        _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
+        _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, Timeout.InfiniteTimeSpan, TimeoutCheckInterval);
+        ScheduleTimeoutCheck();
     }
 
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
@@ -346,17 +348,24 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         return user;
     }
 
+    private void ScheduleTimeoutCheck() => _timeoutTimer.Change(TimeoutCheckInterval, TimeoutCheckInterval);
+
     private void CloseTimedOutConnections()
     {
-        var now = Time.MonotonicMs();
-        foreach (var slot in Limiter.GetUnauthenticatedBefore(now - Settings.LoginTimeoutMs))
+        // Close only the connections that had timed out at the previous check, at least one interval ago. After a process
+        // pause, this leaves time to read the commands that arrived during the pause.
+        ScheduleTimeoutCheck();
+        var checkMs = Interlocked.Exchange(ref _lastTimeoutCheckMs, Time.MonotonicMs());
+        foreach (var slot in Limiter.GetUnauthenticatedBefore(checkMs - Settings.LoginTimeoutMs))
             CloseUnauthenticated(
                 slot,
                 $"the client did not log in within {Settings.LoginTimeoutMs} ms (firecloud.advanced.resp.login-timeout)"
             );
         if (Settings.IdleTimeoutMs == 0)
             return;
-        foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastActivityMs < now - Settings.IdleTimeoutMs))
+        foreach (
+            var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastActivityMs < checkMs - Settings.IdleTimeoutMs)
+        )
         {
             if (!client.Notifications.IsListening)
                 client.Abort($"The connection was idle for over {Settings.IdleTimeoutMs} ms (firecloud.resp.idle-timeout).");
