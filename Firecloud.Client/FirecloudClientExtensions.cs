@@ -57,7 +57,8 @@ public static class FirecloudClientExtensions
             {
                 var task = body(transaction);
                 await task.ConfigureAwait(false);
-                return task as Task<Task>; // A nested task makes the transaction fail.
+                // Returning a task makes the transaction fail.
+                return Transactions.FunctionTransaction.IsNestedTask(task.GetType()) ? task : null;
             },
             cancellationToken
         );

@@ -68,11 +68,12 @@ internal static class JsonContracts
         (property.AttributeProvider as MemberInfo)?.Name ?? property.Name;
 
     // Returns true if a property is serialized but dropped on deserialization. Without a setter, the serializer can still
-    // populate a collection or an object in place, but not a scalar.
+    // populate a collection or an object in place, but not a scalar or extension data.
     private static bool IsDiscarded(JsonTypeInfo type, JsonPropertyInfo property) =>
         IsNeverRead(property)
         && (
-            property.PropertyType.IsValueType
+            property.IsExtensionData
+            || property.PropertyType.IsValueType
             || property.PropertyType == typeof(string)
             || (
                 property.ObjectCreationHandling
@@ -143,9 +144,14 @@ internal static class JsonContracts
             : FindCollectionLoss(parent);
 
         bool IsLost(MemberInfo member) =>
-            member.Name is not ("Item" or "Count" or "Capacity" or "Comparer" or "IsReadOnly")
-            && (HoldsData(member) || (addsState && member is PropertyInfo && !IsIgnored(member)));
+            !IsCollectionProperty(member) && (HoldsData(member) || (addsState && member is PropertyInfo && !IsIgnored(member)));
     }
+
+    // An automatic property with a public setter holds the application's data, whatever its name.
+    private static bool IsCollectionProperty(MemberInfo member) =>
+        member is PropertyInfo property
+        && (property.Name is "Count" or "Capacity" or "Comparer" or "IsReadOnly" || property.GetIndexParameters() is not [])
+        && property.GetSetMethod()?.IsDefined(typeof(CompilerGeneratedAttribute)) != true;
 
     private static void RejectDerivedCollection(Type declared, Type actual)
     {

@@ -72,6 +72,13 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         if (lastWrite is null)
             return ResultConverter.ToEntry(await pending!.ConfigureAwait(false));
         var expiresAt = lastExpiryChange?.ResolveExpiry(call.WallMs) ?? (await pending!.ConfigureAwait(false)).ExpiresAt;
+        // A put with a past expiration acts as a delete, which leaves no expiration for a later put to keep.
+        if (lastExpiryChange is { ExpiresFromNow: false } && expiresAt != 0 && expiresAt <= call.WallMs)
+        {
+            if (!KeepsExpiry(lastWrite))
+                return null;
+            expiresAt = 0;
+        }
         return ResultConverter.ToEntry(new(ResultKind.Done) { Value = lastWrite.Value, ExpiresAt = expiresAt });
     }
 
@@ -85,6 +92,21 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
 
     public void Delete(StoreKey key) => Add(TxnOperation.Delete(key));
 
+    /// <summary>Returns true if the type is a task whose result is another task.</summary>
+    public static bool IsNestedTask(Type? type) =>
+        type is not null
+        && (IsGeneric(type, typeof(Task<>)) ? IsTask(type.GenericTypeArguments[0]) : IsNestedTask(type.BaseType));
+
+    private static bool IsTask(Type? type) =>
+        type is not null
+        && (type.IsAssignableTo(typeof(Task)) || type == typeof(ValueTask) || IsGeneric(type, typeof(ValueTask<>)));
+
+    private static bool IsGeneric(Type type, Type definition) =>
+        type.IsGenericType && type.GetGenericTypeDefinition() == definition;
+
+    private static bool KeepsExpiry(Operation write) =>
+        write is { Kind: OperationKind.Update, Value: not null, Update.Expiry: ExpiryRule.Keep };
+
     private async Task<T> InvokeAsync<T>(Func<ITransaction, Task<T>> function)
     {
         try
@@ -93,7 +115,7 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             lock (_keys)
             {
                 // The code that follows an unfinished operation may write, so a commit could apply only a part of the function.
-                if (result is not (Task or ValueTask) && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
+                if (!IsTask(result?.GetType()) && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
                     return result;
             }
             throw new InvalidOperationException(
@@ -112,10 +134,7 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         lock (_keys)
         {
             var use = Use(key);
-            if (
-                use.Writes.FindLast(write => write is not { Kind: OperationKind.Update, Update.Expiry: ExpiryRule.Keep }) is
-                { } change
-            )
+            if (use.Writes.FindLast(write => !KeepsExpiry(write)) is { } change)
                 return (null, use.Writes[^1], change);
             if (use.Read is null && known is not null && !known.ContainsKey(key))
                 _usedOtherKey.TrySetResult();

@@ -126,6 +126,8 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("so Balance is", () => _client.PutJsonAsync(_key, new Ledger())),
             ("not Total", () => _client.PutJsonAsync(_key, new ResultPage())),
             ("not Total", () => _client.PutJsonAsync<List<int>>(_key, new ResultPage())),
+            ("not Capacity", () => _client.PutJsonAsync(_key, new Room())),
+            ("property Others", () => _client.PutJsonAsync(_key, new Populated())),
             ("Only the elements", () => _client.PutJsonAsync(_key, new Newtonsoft.Json.Linq.JObject { ["a"] = 1 })),
             ("Use a dictionary", () => _client.PutJsonAsync(_key, Enumerable.Range(0, 3).GroupBy(n => n % 2).ToList())),
             ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
@@ -211,6 +213,20 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     internal sealed class ResultPage : List<int>
     {
         public int Total { get; set; }
+    }
+
+    internal sealed class Room : System.Collections.ObjectModel.Collection<string>
+    {
+        public int Capacity { get; set; }
+    }
+
+    [JsonObjectCreationHandling(JsonObjectCreationHandling.Populate)]
+    internal sealed class Populated
+    {
+        private readonly Dictionary<string, object> _others = [];
+
+        [JsonExtensionData]
+        public IDictionary<string, object> Others => _others;
     }
 
     internal class Feed

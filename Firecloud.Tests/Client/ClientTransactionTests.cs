@@ -137,6 +137,13 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         {
             tx.Put(A, "kept", Expiry.Keep);
             Assert.Equal(stored.ExpiresAt, (await tx.GetAsync(A))!.ExpiresAt);
+            tx.Delete(A);
+            tx.Put(A, "new", Expiry.Keep);
+            Assert.Null((await tx.GetAsync(A))!.ExpiresAt);
+            tx.Put(A, "expired", Expiry.At(DateTimeOffset.UtcNow.AddDays(-1)));
+            Assert.Null(await tx.GetAsync(A));
+            tx.Put(A, "new", Expiry.Keep);
+            Assert.Null((await tx.GetAsync(A))!.ExpiresAt);
         });
     }
 
@@ -155,11 +162,21 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     [Fact]
     public async Task TransactAsync_writes_nothing_when_its_function_returns_a_nested_task()
     {
+        var pending = new TaskCompletionSource<int>().Task;
+        await AssertResultIsRejectedAsync<Task>(pending);
+        await AssertResultIsRejectedAsync(pending);
+        await AssertResultIsRejectedAsync(new ValueTask(pending));
+        await AssertResultIsRejectedAsync(new ValueTask<int>(pending));
+    }
+
+    private async Task AssertResultIsRejectedAsync<T>(T result)
+    {
         var client = GetClient(remote: true);
-        Func<ITransaction, Task<Task>> function = tx =>
+        Func<ITransaction, Task<T>> function = async tx =>
         {
             tx.Put(A, "debit");
-            return Task.FromResult(new TaskCompletionSource().Task);
+            await Task.Yield();
+            return result;
         };
         await Assert.ThrowsAsync<InvalidOperationException>(() => client.TransactAsync(function));
         await Assert.ThrowsAsync<InvalidOperationException>(() => client.TransactAsync((Func<ITransaction, Task>)function));
