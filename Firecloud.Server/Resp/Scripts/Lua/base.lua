@@ -271,7 +271,7 @@ function globals.tonumber(value, base)
   base = base and check_integer(base, 2, "tonumber")
   if not base or base == 10 then return to_number(value) end
   local text = check_string(value, 1, "tonumber")
-  text = base == 16 and string.gsub(text, "^(%s*[-+]?)0[xX]", "%1") or text
+  text = base == 16 and string.gsub(text, "^(%s*[-+]?)0[xX]%f[%x]", "%1") or text
   local n, magnitude = tonumber(text, base), 0.0
   if not n then return nil end
   if n >= 0 and #text <= 12 then return n * 1.0 end -- Twelve digits cannot overflow in any base.
@@ -494,8 +494,11 @@ local maths = { pi = math.pi, huge = math.huge }
 globals.math = lib.protect(maths)
 
 for name, apply in pairs({
-  abs = math.abs, acos = math.acos, asin = math.asin, atan = math.atan, ceil = ceil, cos = math.cos, deg = math.deg,
-  exp = math.exp, floor = floor, log = math.log, rad = math.rad, sin = math.sin, sqrt = math.sqrt, tan = math.tan,
+  abs = math.abs, acos = math.acos, asin = math.asin, atan = math.atan, cos = math.cos, deg = math.deg,
+  exp = math.exp, log = math.log, rad = math.rad, sin = math.sin, sqrt = math.sqrt, tan = math.tan,
+  -- The native functions return integers, which have no negative zero.
+  floor = function(x) return x // 1 end,
+  ceil = function(x) return -(-x // 1) end,
   log10 = function(x) return math.log(x, 10) end,
   cosh = function(x) return (math.exp(x) + math.exp(-x)) / 2 end,
   sinh = function(x) return (math.exp(x) - math.exp(-x)) / 2 end,
@@ -523,8 +526,10 @@ for _, name in ipairs({ "max", "min" }) do
 end
 
 function maths.modf(x)
-  local whole, fraction = math.modf(check_number(x, 1, "modf"))
-  return whole * 1.0, fraction
+  x = check_number(x, 1, "modf")
+  local sign = (x < 0 or 1 / x < 0) and -1.0 or 1.0
+  local whole, fraction = math.modf(sign * x)
+  return sign * whole, sign * fraction
 end
 
 function maths.random(low, high)
