@@ -72,7 +72,12 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
-        _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, Timeout.InfiniteTimeSpan, TimeoutCheckInterval);
+        _timeoutTimer = Time.CreateTimer(
+            _ => CloseTimedOutConnections(),
+            null,
+            Timeout.InfiniteTimeSpan,
+            Timeout.InfiniteTimeSpan
+        );
         ScheduleTimeoutCheck();
     }
 
@@ -348,7 +353,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         return user;
     }
 
-    private void ScheduleTimeoutCheck() => _timeoutTimer.Change(TimeoutCheckInterval, TimeoutCheckInterval);
+    // The timer is not periodic, because an overdue periodic timer fires twice in quick succession.
+    private void ScheduleTimeoutCheck() => _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
 
     private void CloseTimedOutConnections()
     {
