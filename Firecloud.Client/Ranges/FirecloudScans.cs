@@ -9,6 +9,9 @@ namespace Firecloud.Client.Ranges;
 /// <summary>Reads ranges of keys page by page. <see cref="IFirecloudClient.KeysAsync"/> describes the guarantees.</summary>
 internal static class FirecloudScans
 {
+    // The page of a bulk read can wait for several seconds behind the paced steps of a recovery and a backup.
+    private const long BulkTimeoutFactor = 6;
+
     public static IAsyncEnumerable<StoreKey> KeysAsync(
         StoreOperations store,
         KeyRange range,
@@ -76,7 +79,9 @@ internal static class FirecloudScans
 
         async IAsyncEnumerable<RangeResponse> ReadAsync(int? wanted, [EnumeratorCancellation] CancellationToken stop)
         {
-            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues) with { IsBulk = isBulk };
+            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues);
+            if (isBulk)
+                request = request with { IsBulk = true, TimeoutMs = int.CreateSaturating(BulkTimeoutFactor * request.TimeoutMs) };
             for (var next = store.Ranges.ReadAsync(request, stop); next is not null; )
             {
                 var response = await next.ConfigureAwait(false);
