@@ -5,6 +5,7 @@ using System.Collections.Specialized;
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using System.Runtime.CompilerServices;
+using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 
@@ -42,7 +43,7 @@ internal static class JsonContracts
             type.OnSerializing = type.OnDeserialized = _ => throw CreateError(type.Type, loss);
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
             type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType(), hasAllMetadata);
-        else if (type is { Kind: not JsonTypeInfoKind.Object, Type: { IsClass: true, IsSealed: false } })
+        else if (type is { Kind: not JsonTypeInfoKind.Object, Type.IsSealed: false })
             type.OnSerializing += value => RejectDerivedCollection(type.Type, value.GetType());
     }
 
@@ -106,6 +107,8 @@ internal static class JsonContracts
     {
         if (type.Kind != JsonTypeInfoKind.Object)
             return FindCollectionLoss(type.Type);
+        if (type.Properties.Any(property => property.IsExtensionData && property.PropertyType == typeof(JsonObject)))
+            return "Extension data in a JsonObject is written as invalid JSON. Use a Dictionary<string, JsonElement>.";
         if (
             !type.Options.IncludeFields && Array.Find(type.Type.GetFields(Public), field => IsOmitted(type, field)) is { } omitted
         )
@@ -132,20 +135,25 @@ internal static class JsonContracts
         if (Stacks.Contains(definition))
             return "A stack is read back in reverse order. Use a list.";
         if (definition == typeof(IGrouping<,>) || definition == typeof(NameValueCollection))
-            return "The keys and the values cannot both be stored. Use a dictionary.";
-        // The properties of the framework's own collections, such as Capacity, are not data.
-        var isBuiltIn = type.Namespace?.StartsWith("System.", StringComparison.Ordinal) == true;
-        if (isBuiltIn || type.BaseType is not { } parent || type.IsDefined(typeof(CompilerGeneratedAttribute)))
+            return "The collection is stored as an array, which drops its keys or its values. Use a dictionary.";
+        if (IsBuiltIn(type) || type.BaseType is not { } parent)
             return null;
         var addsState =
             parent.IsAssignableTo(typeof(IEnumerable)) && type.GetFields(Private | BindingFlags.DeclaredOnly).Length > 0;
         return Array.Find(type.GetMembers(Public | BindingFlags.DeclaredOnly), IsLost) is { Name: var added }
-            ? $"Only the elements of a collection are stored, but not {added}. Make the collection a property of a class."
+            ? $"Only the elements of a collection are stored, but not {added}. Wrap the collection in a class, "
+                + $"or mark {added} with [JsonIgnore]."
             : FindCollectionLoss(parent);
 
         bool IsLost(MemberInfo member) =>
             !IsCollectionProperty(member) && (HoldsData(member) || (addsState && member is PropertyInfo && !IsIgnored(member)));
     }
+
+    // The properties of the framework's own collections, such as Capacity, are not data.
+    private static bool IsBuiltIn(Type type) =>
+        type.IsArray
+        || type.Namespace?.StartsWith("System.", StringComparison.Ordinal) == true
+        || type.IsDefined(typeof(CompilerGeneratedAttribute));
 
     // An automatic property with a public setter holds the application's data, whatever its name.
     private static bool IsCollectionProperty(MemberInfo member) =>
@@ -155,7 +163,7 @@ internal static class JsonContracts
 
     private static void RejectDerivedCollection(Type declared, Type actual)
     {
-        if (actual != declared && FindCollectionLoss(actual) is { } loss)
+        if (actual != declared && !IsBuiltIn(actual) && FindCollectionLoss(actual) is { } loss)
             throw CreateError(actual, loss);
     }
 

@@ -126,7 +126,9 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("so Balance is", () => _client.PutJsonAsync(_key, new Ledger())),
             ("not Total", () => _client.PutJsonAsync(_key, new ResultPage())),
             ("not Total", () => _client.PutJsonAsync<List<int>>(_key, new ResultPage())),
-            ("not Capacity", () => _client.PutJsonAsync(_key, new Room())),
+            ("not Total", () => _client.PutJsonAsync<IReadOnlyList<int>>(_key, new ResultPage())),
+            ("invalid JSON", () => _client.PutJsonAsync(_key, new Extended())),
+            ("not Capacity", () => _client.PutJsonAsync(_key, new Course())),
             ("property Others", () => _client.PutJsonAsync(_key, new Populated())),
             ("Only the elements", () => _client.PutJsonAsync(_key, new Newtonsoft.Json.Linq.JObject { ["a"] = 1 })),
             ("Use a dictionary", () => _client.PutJsonAsync(_key, Enumerable.Range(0, 3).GroupBy(n => n % 2).ToList())),
@@ -215,7 +217,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         public int Total { get; set; }
     }
 
-    internal sealed class Room : System.Collections.ObjectModel.Collection<string>
+    internal sealed class Course : System.Collections.ObjectModel.Collection<string>
     {
         public int Capacity { get; set; }
     }
@@ -227,6 +229,12 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
 
         [JsonExtensionData]
         public IDictionary<string, object> Others => _others;
+    }
+
+    internal sealed class Extended
+    {
+        [JsonExtensionData]
+        public System.Text.Json.Nodes.JsonObject Others { get; set; } = [];
     }
 
     internal class Feed
