@@ -74,7 +74,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
                 if (command?.Call.Message is { } pending && invocation.Script.MayUseReceiverCount)
                     pending.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, pending.Message.Channel);
                 var isExpensive =
-                    command?.Call is { Spec.IsExpensive: true } or { IsLong: true } || interpreter?.HasLargeObjects == true;
+                    command?.Call is { Spec.IsExpensive: true } or { IsLong: true }
+                    || (interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
                 if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
                 CheckLimits(time, interpreter?.MemoryBytes ?? 0);

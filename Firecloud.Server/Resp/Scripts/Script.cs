@@ -33,6 +33,9 @@ internal sealed partial class Script
     /// <summary>Gets the original text without its header. The translation is not kept, because it can be much larger.</summary>
     public ReadOnlyMemory<byte> Source { get; }
 
+    /// <summary>Gets a value indicating whether compiling the script can take long enough to delay other clients.</summary>
+    public bool IsLarge => Source.Length > MaxBytes / 4;
+
     /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
     public bool IsReadOnly { get; }
 
