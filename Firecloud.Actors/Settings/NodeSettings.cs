@@ -172,7 +172,7 @@ internal sealed class NodeSettings
         for (var i = 0; i < configuration.Members.Count; i++)
         {
             text.Append(CultureInfo.InvariantCulture, $" {configuration.Members[i]}={configuration.Votes[i]}");
-            // Two forced recoveries from different survivors can reach the same epoch, but they discard different stores.
+            // The join epoch distinguishes two forced recoveries that reach the same epoch from different survivors.
             if (configuration.Members[i].JoinedInEpoch is > Epochs.ForcedRecoveryJump and var joined)
                 text.Append(CultureInfo.InvariantCulture, $" since {joined}");
         }

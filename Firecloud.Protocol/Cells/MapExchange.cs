@@ -122,7 +122,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
         if (map.ClusterId == 0 || !current.IsOfSameCluster(map) || !HasSafeCounters(map))
             return null;
-        // A map from before the sender's announced epoch may contain a move that the sender has forgotten and will cancel.
+        // Ignore a map that predates the sender's known epoch. It may contain a move that the sender has lost and will cancel.
         return known?.Epoch > claimed.Epoch ? own.Map : current.Merge(map);
     }
 

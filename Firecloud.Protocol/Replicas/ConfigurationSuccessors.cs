@@ -56,6 +56,7 @@ internal static class ConfigurationSuccessors
 
     // A member that a forced recovery has discarded can return with a higher epoch, if the survivors had missed a restore. A
     // smaller difference stems from a replacement that the survivors missed, and must not keep their record from being installed.
+    // The first replacement after a restore also causes a large difference, and is then mistaken for a discarded store.
     private static bool ListsDiscardedStore(ConfigurationRecord record, Configuration current) =>
         record
             .Configuration.Members.Zip(current.Members)

@@ -21,7 +21,7 @@ internal sealed class Replica
     // The maximum number of bulk work steps between disk syncs, which bounds the memory used by unsynced changes.
     private const int MaxBulkStepsPerSync = 4;
 
-    // Pages for another replica restore fault tolerance, so they take priority. The limit keeps backups from timing out.
+    // Recovery and repair pages take priority, because they restore fault tolerance. The limit leaves time for backups.
     private const int MaxConsecutiveRepairPages = 3;
 
     private readonly int _self;

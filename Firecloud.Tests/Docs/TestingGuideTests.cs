@@ -80,7 +80,7 @@ public sealed class TestingGuideTests(TestClusterFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Substitute_sample_returns_and_throws_without_a_cluster()
+    public async Task Mocked_client_returns_the_configured_entry_and_throws_the_configured_exception()
     {
         // Start of the code sample in testing.md.
         var client = Substitute.For<IFirecloudClient>();

@@ -35,7 +35,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
 
     public readonly int MemberCount => memberCount;
 
-    /// <summary>Gets a value indicating whether a ballot may come from another cell, which can have more members.</summary>
+    /// <summary>Gets a value indicating whether a ballot's member index may exceed this cell's member count.</summary>
     public bool AllowsForeignBallots { get; init; }
 
     public readonly int ShardCount => shardCount;

@@ -32,7 +32,7 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
     /// <summary>Returns the time between the steps of a client that has the given percentage of the load.</summary>
     public TimeSpan GetInterval(double percent) => TimeSpan.FromSeconds(100 / (percent * rate));
 
-    /// <summary>Waits for some time, or until the load ends.</summary>
+    /// <summary>Waits for the specified time, or until the load ends.</summary>
     public async Task DelayAsync(TimeSpan time) =>
         await Task.Delay(time, end).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 

@@ -13,6 +13,7 @@ internal static class PowerLossProgram
     /// <summary>The exit code for a failed check. A failure of the simulation itself is an unhandled exception.</summary>
     public const int ExitViolation = 1;
 
+    /// <summary>Runs the power loss simulation and returns the process exit code.</summary>
     /// <param name="arguments">The number of power losses, the seed, and a pattern for the paths whose syncs are ignored.</param>
     public static async Task<int> RunAsync(string[] arguments)
     {
