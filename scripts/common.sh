@@ -24,6 +24,9 @@ export DOTNET_NOLOGO=1 DOTNET_CLI_TELEMETRY_OPTOUT=1
 
 print_line() { printf '%s\n' "$*"; }
 
+# Prints the time since the start of the script.
+elapsed() { printf '[%d:%02d]' $((SECONDS / 60)) $((SECONDS % 60)); }
+
 fail() {
     printf '%s: %s\n' "$(basename "$0")" "$*" >&2
     exit 1
@@ -43,7 +46,7 @@ require_sdk() {
 
 # Builds Firecloud.Host if any source file is newer than the last build. If FIRECLOUD_DLL is set, that build is used instead.
 ensure_build() {
-    local output="$root/Firecloud.Host/bin/ready" log
+    local output="$root/Firecloud.Host/bin/ready"
     local stamp="$output/built"
     if [[ -n "${FIRECLOUD_DLL:-}" ]]; then
         [[ -f "$dll" ]] || fail "FIRECLOUD_DLL is $dll, which does not exist."
@@ -51,21 +54,27 @@ ensure_build() {
     fi
     if [[ -f "$dll" && -f "$stamp" && -z "$(newer_sources "$stamp")" ]]; then return; fi
     require_sdk
-    print_line "Building Firecloud (this takes about a minute and is repeated only after source changes)..." >&2
-    log="$(mktemp)"
+    print_line "Building Firecloud. This takes one to three minutes, and is repeated only after source changes." >&2
     rm -rf "$output"
-    if ! publish_precompiled "$root/Firecloud.Host" "$output" > "$log" 2>&1; then
-        cat "$log" >&2
-        rm -f "$log"
-        fail "The build failed. See the errors above."
-    fi
-    grep -x "$no_ready_to_run_warning" "$log" >&2 || true
-    rm -f "$log"
+    publish_precompiled "$root/Firecloud.Host" "$output" >&2 || fail "The build failed. See the errors above."
     stop_compiler_server
     touch "$stamp"
 }
 
-no_ready_to_run_warning="The ReadyToRun compiler could not be restored from NuGet, so nodes will be slower for their first 30 seconds."
+# run_build COMMAND ARGUMENT... runs "dotnet build" or "dotnet publish", and prints one line for each step, warning and error.
+run_build() {
+    local line
+    print_line "    $(elapsed) Restoring the NuGet packages"
+    # The runtime settings speed up the compiler. testing/tests.runsettings explains them.
+    DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 DOTNET_CLI_UI_LANGUAGE=en \
+        dotnet "$@" -c Release -v minimal --nologo --tl:off -clp:NoSummary < /dev/null | while read -r line; do
+        case "$line" in
+            *error* | *warning*) print_line "$line" ;;
+            *" -> "*.dll) print_line "    $(elapsed) Compiled ${line%% *}" ;;
+            Precompiling*) print_line "    $(elapsed) $line" ;;
+        esac
+    done
+}
 
 # Stops the compiler server, which would otherwise keep a CPU core busy for up to a minute after a build.
 stop_compiler_server() { dotnet build-server shutdown --vbcscompiler > /dev/null 2>&1 < /dev/null || true; }
@@ -73,12 +82,12 @@ stop_compiler_server() { dotnet build-server shutdown --vbcscompiler > /dev/null
 # publish_precompiled PROJECT DIRECTORY publishes a Release build that is precompiled (ReadyToRun) for this machine, so that a node does not
 # spend its first 30 seconds on JIT compilation. If the ReadyToRun compiler cannot be restored, it publishes a regular build.
 publish_precompiled() {
-    local publish=(dotnet publish "$1" -c Release --no-self-contained -v q --nologo -p:RunAnalyzers=false -o "$2")
+    local publish=(run_build publish "$1" --no-self-contained -p:RunAnalyzers=false -o "$2")
     # Pass the runtime with -r, because --use-current-runtime is resolved too late for Directory.Build.props to redirect the lock files.
-    "${publish[@]}" -r "$(dotnet --info | sed -n 's/^ *RID: *//p')" -p:PublishReadyToRun=true < /dev/null && return
-    print_line "$no_ready_to_run_warning"
+    "${publish[@]}" -r "$(dotnet --info | sed -n 's/^ *RID: *//p')" -p:PublishReadyToRun=true && return
+    print_line "Retrying without the ReadyToRun compiler. The nodes will be slower for their first 30 seconds."
     rm -rf "$2"
-    "${publish[@]}" < /dev/null
+    "${publish[@]}"
 }
 
 # Prints the directory that contains the Firecloud.Host build of the given commit. The commit is built first if necessary.

@@ -10,21 +10,21 @@ usage() {
     cat <<'TEXT'
 usage: scripts/test.sh [OPTION...]
 
-Checks the formatting and runs the tests. Only the .NET SDK is required. Tests that need another program or root privileges are
-skipped and listed if these are missing.
+Runs the tests of every subsystem in a few minutes. Only the .NET SDK is required. Tests that need another program or root
+privileges are skipped and listed if these are missing.
 
-  --fast       omit Firecloud.IntegrationTests
+  --all        also run the analyzers, the formatting check and the extended tests
   --soak       run only the long soak tests
   --install    install the missing Debian packages first; this requires root
   --no-skips   count every skipped test as a failure
 TEXT
 }
 
-filter="Category!=Soak" integration=yes install="" no_skips=""
+suite=default filter="Category!=Soak&Category!=Extended" install="" no_skips=""
 for option in "$@"; do
     case "$option" in
-        --fast) integration= ;;
-        --soak) filter="Category=Soak" ;;
+        --all) suite=all filter="Category!=Soak" ;;
+        --soak) suite=soak filter="Category=Soak" ;;
         --install) install=yes ;;
         --no-skips) no_skips=yes ;;
         -h|--help) usage; exit 0 ;;
@@ -40,13 +40,13 @@ children_of() { cat /proc/"$1"/task/*/children 2> /dev/null || pgrep -P "$1"; }
 # shellcheck disable=SC2154 # The loop assigns the variable.
 trap 'for job in $(jobs -pr); do kill $(children_of "$job") 2> /dev/null || true; done; rm -rf "$results"' EXIT
 
-step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
+step() { print_line "--- $(elapsed) $*"; }
 
 report_skipped() {
     local packages
     step "Skipped tests"
     sort "$results/skipped" | awk -F '\t' '$1 != reason { reason = $1; print reason } { print "    " $2 }'
-    packages="$(missing_packages | xargs)"
+    packages="$(missing_packages | sort -u | xargs)"
     if [[ -n "$packages" ]]; then
         print_line "To install the missing programs on Debian or Ubuntu, run: sudo apt-get install $packages"
     fi
@@ -87,17 +87,27 @@ node nodejs
 npm npm
 systemd-analyze systemd
 chromium chromium
-gcc gcc libc6-dev
+gcc gcc
 make make
 ip iproute2
 iptables-restore iptables
 podman-compose podman podman-compose netavark aardvark-dns
 runc runc
 docker-registry docker-registry
+script bsdutils
+setsid util-linux
+unshare util-linux
+mount mount
+tar tar
+gzip gzip
+cmp diffutils
+useradd passwd
+/bin/kill procps
 TABLE
+    [[ -f /usr/include/stdio.h ]] || print_line libc6-dev
     /usr/bin/python3 -c "import redis" 2> /dev/null || print_line python3-redis
     compgen -G "/usr/share/fonts/*/*" > /dev/null || print_line fonts-liberation
-    if [[ "$filter" == "Category=Soak" ]]; then
+    if [[ "$suite" == soak ]]; then
         /usr/bin/python3 -c "import celery" 2> /dev/null || print_line python3-celery
         command -v sidekiq > /dev/null || print_line ruby-sidekiq
     fi
@@ -108,7 +118,7 @@ apt_install() { RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -q 
 
 install_packages() {
     local packages log="$results/apt"
-    read -r -a packages <<< "$(missing_packages | xargs)"
+    read -r -a packages <<< "$(missing_packages | sort -u | xargs)"
     if ((${#packages[@]} == 0)); then return; fi
     if [[ "$(id -u)" == 0 ]] && command -v apt-get > /dev/null; then
         print_line "Installing ${packages[*]}."
@@ -151,14 +161,35 @@ skipped_tests() {
     }' "$1" | paste - -
 }
 
+# Copies the output of "dotnet test", but replaces the lines of passed and skipped tests with a count every ten seconds.
+show_progress() {
+    local line count=0 shown_at=$SECONDS
+    if [[ -n "${FIRECLOUD_TEST_VERBOSITY:-}" ]]; then exec cat; fi
+    while IFS= read -r line; do
+        case "$line" in
+            "  Passed "*)
+                count=$((count + 1))
+                if ((SECONDS - shown_at < 10)); then continue; fi
+                shown_at=$SECONDS
+                line="${line#*Tests.}"
+                line="${line%%[( ]*}"
+                print_line "    $(elapsed) $count tests done, now in ${line%.*}"
+                ;;
+            *"[Long Running Test]"* | *"Failure"*) print_line "$line" ;;
+            "" | "  Skipped "* | "[xUnit.net "* | "Test run for "* | "A total of "* | "Results File: "* | *"All tests finished"*) ;;
+            *) print_line "$line" ;;
+        esac
+    done
+}
+
 # run_tests NAME PROJECT FILTER [PREFIX...] runs tests and stores their results under NAME. PREFIX wraps the command.
 run_tests() {
     local name="$1" project="$2" selected="$3" code=0
     shift 3
     "$@" dotnet test "$project" --no-build -c Release --nologo --filter "($filter)&($selected)" \
         --results-directory "$results/$name" --logger "trx;LogFileName=results.trx" \
-        --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-minimal}" \
-        --blame-hang-timeout 15m --blame-hang-dump-type none < /dev/null || code=$?
+        --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-normal}" \
+        --blame-hang-timeout 15m --blame-hang-dump-type none --tl:off < /dev/null | show_progress || code=$?
     print_line "$code" > "$results/$name.code"
 }
 
@@ -184,14 +215,16 @@ count_results() {
     fi
 }
 
-# These settings speed up the compiler. testing/tests.runsettings explains them and applies them to the tests.
-export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400
+# show_progress reads the English output.
+export DOTNET_CLI_UI_LANGUAGE=en
 
 require_sdk
 if [[ -n "$install" ]]; then install_packages; fi &
 installer=$!
 step "Build"
-if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
+analyzers=false
+if [[ "$suite" == all ]]; then analyzers=true; fi
+if ! run_build build Firecloud.sln -p:RunAnalyzers=$analyzers; then
     print_line "The build failed; see the errors above."
     failed=1
     wait
@@ -200,29 +233,29 @@ fi
 
 # The model checker needs much CPU time but has no deadlines. It runs in the background at the lowest priority, so it uses the
 # time in which the other tests wait.
-background="FullyQualifiedName~.ModelCheckerTests."
-foreground="FullyQualifiedName!~.ModelCheckerTests."
+background="FullyQualifiedName~.ModelCheckerTests.|FullyQualifiedName~.HandOverModelTests."
+foreground="FullyQualifiedName!~.ModelCheckerTests.&FullyQualifiedName!~.HandOverModelTests."
 run_tests model-checker Firecloud.Tests "$background" nice -n 19 > "$results/model-checker.log" 2>&1 &
 
-step "Formatting"
-check_formatting
-if [[ -n "$integration" ]]; then
+if [[ "$suite" == all ]]; then
+    step "Formatting"
+    check_formatting
+fi
+if [[ "$suite" != default ]]; then
     step "Precompiled host"
     restore_native_compiler
-    # A precompiled node starts in half the time.
+    # A precompiled node starts in half the time. The default run starts too few nodes to recover the cost of precompiling.
     if (ensure_build); then export FIRECLOUD_DLL="$dll"; fi
 fi
 stop_compiler_server
 step "Firecloud.Tests"
 run_tests unit Firecloud.Tests "$foreground"
 count_results unit
-if [[ -n "$integration" ]]; then
-    wait "$installer"
-    step "Firecloud.IntegrationTests"
-    run_tests integration Firecloud.IntegrationTests "$foreground"
-    count_results integration
-    stop_compiler_server
-fi
+wait "$installer"
+step "Firecloud.IntegrationTests"
+run_tests integration Firecloud.IntegrationTests "$foreground"
+count_results integration
+stop_compiler_server
 step "Model checker"
 wait
 cat "$results/model-checker.log"
