@@ -10,7 +10,11 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
   artifacts:
+    needs: tests
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
