@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
+using Firecloud.Bench.Latency;
 using Firecloud.Lab.Network;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -12,9 +13,10 @@ internal enum Needs
     Celery,
     Chromium,
     Containers,
-    Curl,
+    DeploymentTools,
     Fonts,
     Gcc,
+    Mount,
     NativeCompiler,
     NetworkNamespaces,
     Node,
@@ -24,10 +26,13 @@ internal enum Needs
     Python,
     PythonRedis,
     Redis,
-    Root,
+    Script,
+    Setsid,
     Sidekiq,
     Strace,
     Systemd,
+    TunDevice,
+    Unshare,
 }
 
 /// <summary>Marks a test that is skipped, with the reason, if one of its prerequisites is missing.</summary>
@@ -65,10 +70,11 @@ internal static class Prerequisites
             Needs.Celery => Find("python3") ?? Run(SystemPython, "-I", "-c", "import celery, redis"),
             Needs.Chromium => Find("chromium"),
             Needs.Containers => CheckContainers(),
-            Needs.Curl => Find("curl"),
+            Needs.DeploymentTools => Find("tar", "gzip", "getent", "useradd", "curl", "cmp", "nsenter", "setsid", "/bin/kill"),
             Needs.Fonts => CheckFonts(),
-            Needs.Gcc => OperatingSystem.IsLinux() ? Find("gcc") : "Linux is required.",
-            Needs.NativeCompiler => Find("make", "gcc") ?? CheckAotCompiler(),
+            Needs.Gcc => CheckLinux() ?? Find("gcc") ?? CheckCHeaders(),
+            Needs.Mount => CheckLinux() ?? CheckRoot() ?? Find("mount", "umount") ?? CheckMount(),
+            Needs.NativeCompiler => GetSkipReason(Needs.Gcc) ?? Find("make") ?? CheckAotCompiler(),
             Needs.NetworkNamespaces => LabNetwork.UnsupportedReason,
             Needs.Node => Find("node"),
             Needs.NpmPackages => Find("node", "npm") ?? RestoreNpmPackages(),
@@ -77,19 +83,36 @@ internal static class Prerequisites
             Needs.Python => Find("python3"),
             Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
             Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
-            Needs.Root => Environment.IsPrivilegedProcess ? null : "Root privileges are required.",
+            Needs.Script => CheckLinux() ?? Find("script"),
+            Needs.Setsid => Find("setsid"),
             Needs.Sidekiq => Find("ruby", "sidekiq"),
             Needs.Strace => Find("strace"),
             Needs.Systemd => Find("systemd-analyze"),
+            Needs.TunDevice => DelayedNetwork.UnsupportedReason,
+            Needs.Unshare => GetSkipReason(Needs.Mount) ?? Find("unshare", "setpriv"),
             _ => throw new ArgumentOutOfRangeException(nameof(need)),
         };
+
+    private static string? CheckLinux() => OperatingSystem.IsLinux() ? null : "Linux is required.";
+
+    private static string? CheckRoot() => Environment.IsPrivilegedProcess ? null : "Root privileges are required.";
+
+    // Debian's gcc package only recommends the headers of the C library.
+    private static string? CheckCHeaders() => Run("gcc", "-fsyntax-only", "-include", "stdio.h", "-x", "c", "/dev/null");
+
+    // In an unprivileged container, even root cannot mount a file system.
+    private static string? CheckMount()
+    {
+        using var directory = new WorkDirectory();
+        return Run("mount", "-t", "tmpfs", "tmpfs", directory.Path) ?? Run("umount", directory.Path);
+    }
 
     // Checks that a container can be started. The container uses the host's root file system, so it needs no image.
     private static string? CheckContainers()
     {
         var runtime = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Containers/oci-runtime.py");
-        return Check(Needs.Root)
-            ?? Find("podman", "podman-compose", "docker-registry", "runc", "python3")
+        return CheckRoot()
+            ?? Find("podman", "podman-compose", "docker-registry", "runc", "python3", "tar", "ldd")
             ?? Run("podman", "--runtime", runtime, "run", "--rm", "--network", "podman", "--rootfs", "/:O", "true");
     }
 

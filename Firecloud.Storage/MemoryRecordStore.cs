@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Storage.Records;
 
 namespace Firecloud.Storage;
 

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Storage.Records;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;

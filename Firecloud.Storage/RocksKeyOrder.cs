@@ -4,6 +4,7 @@
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Storage.Records;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;

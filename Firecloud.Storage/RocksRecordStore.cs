@@ -11,6 +11,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage.Records;
 
 namespace Firecloud.Storage;
 

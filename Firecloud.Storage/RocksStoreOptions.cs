@@ -1,3 +1,5 @@
+using Firecloud.Storage.Records;
+
 namespace Firecloud.Storage;
 
 /// <summary>Specifies the location of a RocksDB store, the member that owns it, and its resource limits.</summary>

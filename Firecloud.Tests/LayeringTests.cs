@@ -110,7 +110,7 @@ public sealed partial class LayeringTests
     public void Command_handlers_leave_resource_accounting_and_batching_to_the_execution_layer()
     {
         var project = ProductProject.Get("Firecloud.Server");
-        var handlers = project.SourceFiles.Where(file => GetFolder(file) == "Resp/Commands").ToList();
+        var handlers = project.SourceFiles.Where(file => file.StartsWith("Resp/Commands/", StringComparison.Ordinal)).ToList();
         Assert.NotEmpty(handlers);
         Assert.All(handlers, file => Assert.DoesNotMatch(@"\.(Account|Batch|Work)\b", project.ReadFile(file)));
     }

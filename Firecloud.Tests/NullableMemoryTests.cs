@@ -42,7 +42,8 @@ public sealed class NullableMemoryTests
 
     private static List<string> FindConversions(string file, Func<TypeDefinition, bool> includes)
     {
-        using var module = ModuleDefinition.ReadModule(file);
+        // Reading method bodies from the file would cost a system call for almost every seek.
+        using var module = ModuleDefinition.ReadModule(file, new ReaderParameters { InMemory = true });
         return
         [
             .. module

@@ -14,11 +14,13 @@ public partial class RepositoryConventionTests
 
     private static readonly string Root = Command.Root;
 
+    private static readonly (string Path, string[] Lines)[] Sources = [.. ReadSources()];
+
     // This rule needs a test, because the banned API analyzer (.config/banned-apis) cannot ban C# keywords.
     [Fact]
     public void Protocol_neither_locks_nor_awaits_because_a_state_machine_runs_on_a_single_thread() =>
         Assert.Empty(
-            Sources()
+            Sources
                 .Where(s => s.Path.StartsWith("Firecloud.Protocol/", StringComparison.Ordinal))
                 .SelectMany(s =>
                     s.Lines.Where(l => Regex.IsMatch(StripComment(l), @"\block \(|\bawait\b")).Select(l => $"{s.Path}: {l}")
@@ -51,17 +53,15 @@ public partial class RepositoryConventionTests
     [Fact]
     public void Lines_without_string_literals_stay_within_the_column_limit()
     {
-        foreach (var (path, lines) in Sources())
+        foreach (var (path, lines) in Sources)
         {
             var isRaw = false;
             for (var i = 0; i < lines.Length; i++)
             {
                 var isText = isRaw || lines[i].Contains('"', StringComparison.Ordinal);
                 isRaw ^= lines[i].Split("\"\"\"").Length % 2 == 0;
-                Assert.True(
-                    isText || lines[i].Length <= MaxColumns,
-                    $"{path}:{i + 1} has {lines[i].Length} columns; at most {MaxColumns} are allowed."
-                );
+                if (!isText && lines[i].Length > MaxColumns)
+                    Assert.Fail($"{path}:{i + 1} has {lines[i].Length} columns; at most {MaxColumns} are allowed.");
             }
         }
     }
@@ -70,7 +70,7 @@ public partial class RepositoryConventionTests
     [Fact]
     public void Partial_types_are_declared_in_only_one_file()
     {
-        var declared = Sources()
+        var declared = Sources
             .Where(s => Regex.IsMatch(s.Path, @"^(Firecloud\.(?!\w*Tests)|integrations/|testing/Firecloud\.Bench)"))
             .SelectMany(s => s.Lines.Select(l => (s.Path, PartialClass().Match(StripComment(l)))).Where(d => d.Item2.Success));
         foreach (var declarations in declared.GroupBy(d => d.Item2.Groups[1].Value).Where(d => d.Count() > 1))
@@ -126,7 +126,7 @@ public partial class RepositoryConventionTests
         return comment < 0 ? line : line[..comment];
     }
 
-    private static IEnumerable<(string Path, string[] Lines)> Sources() =>
+    private static IEnumerable<(string Path, string[] Lines)> ReadSources() =>
         Directory
             .EnumerateFiles(Root, "*.cs", SearchOption.AllDirectories)
             .Select(f => (Path: Path.GetRelativePath(Root, f).Replace('\\', '/'), Full: f))

@@ -1,14 +1,16 @@
+using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
+using Firecloud.Transport.Links;
 using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport;
 
 /// <summary>Creates actor systems that use the UDP transport for remoting.</summary>
-public static class AkkaOverUdp
+public static partial class AkkaOverUdp
 {
     /// <summary>
     /// Gets the Akka configuration that the UDP transport requires. It selects the transport, allows only Firecloud frames to be
@@ -20,15 +22,15 @@ public static class AkkaOverUdp
             .WithFallback(UdpTransport.DefaultConfig());
 
     /// <summary>
-    /// Creates an actor system that filters out the "Disassociated" log messages of Akka.Remote, because the transport already
-    /// logs each disconnect.
+    /// Creates an actor system that filters out Akka.Remote's log messages about disconnected and unresponsive peers, because the
+    /// transport already logs each outage once.
     /// </summary>
     /// <param name="name">The name of the actor system.</param>
     /// <param name="config">The complete configuration of the actor system.</param>
     /// <exception cref="RemoteTransportException">The transport cannot start, for example because its port is in use.</exception>
     public static ActorSystem CreateSystem(string name, Config config)
     {
-        var filter = new LogFilterBuilder().ExcludeMessageContaining("Disassociated").Build();
+        var filter = new LogFilterBuilder().ExcludeMessageRegex(OutageMessage()).Build();
         try
         {
             return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));
@@ -38,4 +40,8 @@ public static class AkkaOverUdp
             throw new RemoteTransportException(cause.Message, cause.InnerException);
         }
     }
+
+    // Associations that fail for another reason, such as a version mismatch or an unknown host name, are still logged.
+    [GeneratedRegex("Disassociated|Removing receive buffers|Failed to associate .*" + PeerEventPublisher.NoResponseRemedy)]
+    private static partial Regex OutageMessage();
 }

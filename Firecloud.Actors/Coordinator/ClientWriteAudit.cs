@@ -1,9 +1,9 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
+using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Logs;
 

@@ -1,23 +1,38 @@
-// This actor hosts the coordinator state machine. The actor decodes and validates incoming messages and sends the output of the
-// state machine.
+// The coordinator leads the quorum conversation. Every member runs one, in two roles: as the gateway for the requests that its
+// node receives, and as the owner of shards. The handlers below follow the numbered steps.
 //
-// The actor sends itself a Flush message, which is queued behind all messages already in the mailbox. Output is therefore batched
-// automatically under load.
-using System.Diagnostics;
+//   Step  Role     Message                   From or to              Meaning
+//   1     gateway  receives PendingRequest   a caller on this node   A client reads or writes a key.
+//   2     gateway  sends    RequestBatch     the owner of the shard  Skipped if this node executes the request.
+//   3     owner    receives RequestBatch     a gateway               A .NET client is its own gateway and starts here.
+//   4     owner    sends    ReplicaRequest   the replicas            Prepare, Accept or Confirm. See ReplicaActor.
+//   5     owner    receives ReplicaResponse  each replica            The votes are counted until they form a quorum.
+//   6     owner    sends    ReplyBatch       the gateway             The result of the request.
+//   7     gateway  receives ReplyBatch       the owner               Completes the PendingRequest.
+//
+// A get needs no owner: any coordinator can run steps 4 and 5 with a Read. The other messages are:
+//
+//   receives  CancelRequest, RequestReport     callers and clients   A cancellation; the latencies that a client measured.
+//   receives  RefreshRequest, PromisedBallots  replicas              Keys to rewrite; the promises of the local replica.
+//   sends     RefreshResponse                  replicas              The result of a RefreshRequest.
+//   both      AnnouncementBatch                coordinators          The shards that the sender owns. Also sent to clients.
+//   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
+//   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
+//   receives  ConfigurationInstalled           NodeActor             The members and their votes.
+//   sends     ShardsOwned                      NodeActor             The source of a node event.
+//
+// Messages between nodes travel over UDP as a Frame. OtherCells exchanges the messages with other cells. The Coordinator state
+// machine makes the decisions and queues its output, which OnFlush sends.
 using Akka.Actor;
-using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
@@ -36,27 +51,22 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private const int IdleTickMs = SharedTimer.TickMs;
 
     private const int IdleAfterMs = 1000;
-
-    // The client library sends at most 500 requests in a frame, so it never reaches this limit.
-    private const int MaxRequestsPerClientFrame = 1024;
     private const int TickMs = 50;
     private const int AnnounceIntervalMs = 100;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
-    private readonly DenialAudit _denials = new(Context.System);
-    private readonly Firecloud.Protocol.Owner.Coordinator _coordinator;
+    private readonly Firecloud.Protocol.Coordinators.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
-    private readonly LargeRequestPacer _pacer = new();
-    private readonly RequestTraces _traces = new();
-    private readonly OverloadDetector _overload = new();
-    private readonly OperationMeter _meter;
+    private readonly LoadControl _load = new(Context.System);
+    private readonly RequestAuthorizer _authorizer;
+    private readonly CoordinatorTelemetry _telemetry;
+    private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
     private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
     private readonly OtherCells _otherCells;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
-    private ClientWriteAudit? _audit;
     private MembershipViewChanged? _membershipView;
     private long _lastActivityMs;
     private long _lastAnnounceMs;
@@ -66,26 +76,19 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
-        _meter = new OperationMeter(node.Counters);
+        _authorizer = new RequestAuthorizer(Context.System, node.Settings.Security.Audit);
+        _telemetry = new CoordinatorTelemetry(node.Counters);
         _startupRequests = new StartupRequestBuffer(NowMs);
-        var fastPath = FrameFastPath.For(Context.System);
-        _replies = new ReplyQueue(fastPath.HasCapacity, (recipient, batch) =>
-        {
-            _traces.End(batch);
-            batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
-            // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference.
-            // The gateway's reference may come directly from Akka, so wrap it first.
-            _node.EncodeToSend(batch).SendTo(fastPath.Wrap(recipient), Self);
-        });
+        _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch);
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
-        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _pacer };
+        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _load.Pacer };
         var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
             TickMs = TickMs,
         };
         // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
-        _coordinator = new Firecloud.Protocol.Owner.Coordinator(
+        _coordinator = new Firecloud.Protocol.Coordinators.Coordinator(
             node.Configuration,
             node.Self,
             node.Boot,
@@ -104,94 +107,61 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private long WallMs => _node.Time.UnixMs();
 
-    protected override void PreStart()
-    {
-        _coordinator.Gateway.RequestCompleted = (PendingRequest pending, in OperationResult result) =>
-        {
-            _meter.Record(pending, result);
-            _traces.OnCompleted(pending, result);
-        };
-        if (_node.Settings.Security.Audit == AuditKind.Writes)
-        {
-            _audit = new ClientWriteAudit(Context.System, Logging.GetLogger(Context.System, "clients"));
-            _coordinator.RemoteRequestEnded = _audit.OnRequestEnded;
-        }
-        _coordinator.OnTick(NowMs);
-        _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
-        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };
-    }
+    private bool HasQuorum =>
+        _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
 
-    protected override void PostStop()
-    {
-        foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
-            Refuse(pending, RefusalCode.NotReady, "The node is shutting down. Nothing was written.");
-        _coordinator.Gateway.Close("The node is shutting down.");
-        _audit?.EndInterval();
-    }
+    private bool HasUnfinishedRequests => _coordinator.Gateway.UnfinishedCount != 0 || _coordinator.HasClientRequests;
+
+    private bool HasDeferredOutput =>
+        _coordinator.NeedsRecheck || _otherCells.Links.HasUnsent || !_replies.IsEmpty || _load.Pacer.IsPausing;
 
     protected override void OnReceive(object message)
     {
-        _coordinator.Wake(_pacer.NowMs = NowMs);
-        // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
-        // before the next tick.
-        _coordinator.WallMs = WallMs;
-        if (message is not (Tick or Flush) && !OtherCells.IsHeartbeat(message))
-            OnActivity();
+        UpdateClocks(message);
         switch (message)
         {
             case PendingRequest pending:
-                AcceptRequest(pending);
+                OnClientRequest(pending);
                 break;
             case Frame frame:
-                OnFrame(frame);
+                OnFrame(frame); // Continues in OnRemoteMessage.
+                break;
+            case ReplicaResponse response:
+                OnReplicaResponse(response);
+                break;
+            case Flush:
+                OnFlush();
+                return;
+            case CancelRequest cancel:
+                OnCancelRequest(cancel.Pending);
+                break;
+            case RequestReport report:
+                _telemetry.OnRequestReport(report);
                 break;
             case RefreshRequest refresh:
                 _coordinator.OnRefresh(refresh);
                 break;
-            case ReplicaResponse response:
-                OnResponse(response);
-                break;
-            case RequestReport report:
-                _meter.Record(report);
-                break;
-            case CancelRequest cancel:
-                if (_startupRequests.Remove(cancel.Pending))
-                    Refuse(cancel.Pending, RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.");
-                _coordinator.Gateway.Cancel(cancel.Pending);
-                break;
-            case Tick:
-                OnTick();
-                break;
-            case Recheck:
-                _isRecheckScheduled = false;
-                // Nothing else is needed here. This method ends by scheduling a flush, which sends any requests and queued
-                // replies that are due.
-                break;
-            case ConfigurationInstalled installed:
-                (_node, _membershipView) = (_node.WithConfiguration(installed.Record), null);
-                _coordinator.Adopt(_node.Configuration);
-                _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
+            case PromisedBallots promises:
+                _coordinator.OnPromises(promises.ByShard);
                 break;
             case MembershipViewChanged view when view.Epoch != _node.Configuration.Epoch:
                 return;
             case MembershipViewChanged view:
                 OnMembershipViewChanged(view);
                 break;
-            case PromisedBallots promises:
-                _coordinator.OnPromises(promises.ByShard);
+            case ConfigurationInstalled installed:
+                OnConfigurationInstalled(installed);
                 break;
-            case Flush:
-                _isFlushScheduled = false;
-                Send(_coordinator.Flush());
-                _otherCells.Flush(NowMs);
-                ScheduleRecheck();
-                if (!ProcessQueuedClientFrames())
-                    return;
+            case Tick:
+                OnTick();
+                break;
+            case Recheck:
+                _isRecheckScheduled = false; // The flush that follows sends the output that is due.
                 break;
             // This case comes last because an interface type check costs more than all the other checks together.
             case IReadOnlyList<PendingRequest> batch:
                 foreach (var request in batch)
-                    AcceptRequest(request);
+                    OnClientRequest(request);
                 break;
             default:
                 if (_otherCells.TryHandlePeerEvent(message))
@@ -199,42 +169,53 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 return;
         }
-        if (_isFlushScheduled)
-            return;
-        _isFlushScheduled = true;
-        Self.Tell(Flush.Instance, ActorRefs.NoSender);
+        ScheduleFlush();
     }
 
-    // Records that the node has received work. If the node was idle, also ticks the coordinator, so that new timeouts start from
-    // the current time.
-    private void OnActivity()
+    private void OnRemoteMessage(object message, Frame frame, IActorRef sender, Caller caller)
     {
-        _lastActivityMs = NowMs;
-        if (_ticker.IsBusy)
-            return;
-        _coordinator.OnTick(_lastActivityMs);
-        _ticker.IsBusy = true;
+        switch (message)
+        {
+            case RequestBatch batch:
+                OnRequestBatch(batch, sender, caller);
+                break;
+            case ReplicaResponse response when response.From != _node.Self:
+                _telemetry.CountRemoteReplicaResponse();
+                OnReplicaResponse(response);
+                break;
+            case ReplyBatch batch when HasSenderAddressOf(batch.From):
+                OnReplyBatch(batch, sender, frame);
+                break;
+            case RequestReport report:
+                if (RequestAuthorizer.MayReport(caller))
+                    _telemetry.OnRequestReport(report);
+                break;
+            case RefreshRequest refresh when refresh.From != _node.Self:
+                _coordinator.OnRefresh(refresh);
+                break;
+            case AnnouncementBatch batch when batch.From != _node.Self:
+                _coordinator.OnAnnouncements(batch);
+                break;
+            case ActivityReport activity:
+                _load.Pacer.OnReport(activity.PrincipalIds);
+                break;
+            default:
+                _node.Counters.CountBadFrame();
+                break;
+        }
     }
 
-    private void AcceptRequest(PendingRequest pending)
+    // Step 1: the gateway receives a request. A node that has just started buffers the request until it reaches a quorum.
+    private void OnClientRequest(PendingRequest pending)
     {
-        _node.Counters.RequestsSubmitted++;
-        pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
-        if (
-            RequestValidation.Validate(pending.Key, pending.Operation, _node.Settings.Limits, allowReservedKeys: true) is
-            { } sizeError
-        )
+        _telemetry.OnClientRequest(pending);
+        if (RequestValidation.ValidateLocal(pending, _node.Settings.Limits) is { } error)
         {
-            pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
+            pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
+            return;
         }
-        else if (pending.Operation.ValidationError is { } validationError)
-        {
-            pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, $"{validationError} Nothing was written."));
-        }
-        else if (HasQuorum || !_startupRequests.TryAdd(pending, NowMs))
-        {
+        if (HasQuorum || !_startupRequests.TryAdd(pending, NowMs))
             SubmitIfReady(pending);
-        }
     }
 
     private void SubmitIfReady(PendingRequest pending)
@@ -243,55 +224,143 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         {
             var reason = AdminDetails.Remove(_membershipView?.NotVotingReason) ?? "The node is starting.";
             Refuse(pending, RefusalCode.NotReady, $"{reason} Nothing was written. Try again later.");
+            return;
         }
-        else if ((_node.TestHooks is { } hooks ? hooks.FilterLocalRequest(pending) : pending) is { } admitted)
+        var admitted = _node.TestHooks is { } hooks ? hooks.FilterLocalRequest(pending) : pending;
+        if (admitted is null)
+            return;
+        var activity = _telemetry.Traces.OnSubmitting(admitted);
+        _coordinator.Submit(admitted);
+        _telemetry.Traces.OnSubmitted(admitted, activity);
+    }
+
+    // Step 2: the gateway forwards requests to the owner of their shards.
+    private void ForwardToOwner(int owner, RequestBatch batch)
+    {
+        _telemetry.CountForwardedBatch();
+        _node.EncodeToSend(batch).SendTo(_node.Peers[owner].Coordinator, Self);
+    }
+
+    // Step 3: the owner receives requests from another member or from a .NET client.
+    private void OnRequestBatch(RequestBatch received, IActorRef gateway, Caller caller)
+    {
+        if (_authorizer.Authorize(_node, received, caller) is not { } batch)
+            return;
+        if (_node.TestHooks is { } hooks && !caller.IsMember)
         {
-            var activity = _traces.OnSubmitting(admitted);
-            _coordinator.Submit(admitted);
-            _traces.OnSubmitted(admitted, activity);
+            batch = hooks.FilterRequests(batch, out var replies);
+            if (replies.Count > 0)
+                _replies.Send(gateway, new ReplyBatch(_node.Self, replies));
+        }
+        _telemetry.Traces.StartOwnerActivities(batch);
+        _coordinator.OnRequests(batch, new ReplyTarget(gateway), caller.Requester);
+    }
+
+    // Step 4: the owner sends Prepare, Accept or Confirm to the replicas, which can include its own.
+    private void SendToReplicas(MemberSet members, ReplicaRequest request)
+    {
+        _telemetry.OnReplicaRequest(_node, request, members, _membershipView);
+        var frame = members == MemberSet.Of(_node.Self) ? default : _node.EncodeToSend(request);
+        foreach (var member in members)
+        {
+            var replica = _node.Peers[member].Replica;
+            if (member == _node.Self)
+                replica.Tell(request, Self);
+            else
+                frame.SendTo(replica, ActorRefs.NoSender);
         }
     }
 
-    // Refuses a valid request that was not submitted to the gateway. The request metrics count the refusal.
-    private void Refuse(PendingRequest pending, RefusalCode reason, string message) =>
-        _coordinator.Gateway.Deliver(pending, OperationResult.Refused(reason, message));
-
-    private void OnResponse(ReplicaResponse response)
+    // Step 5: the proposer counts a replica's votes. With a quorum, it queues the next phase (step 4) or the reply (step 6).
+    private void OnReplicaResponse(ReplicaResponse response)
     {
-        foreach (var item in response.Items)
-        {
-            if (item.Status == ReplicaStatus.Refused)
-                _node.Counters.BallotRejections++;
-        }
-        _traces.OnResponse(response);
+        _telemetry.OnReplicaResponse(response);
         _coordinator.Proposer.OnResponse(response);
     }
 
-    // Handles a frame. The sender of a request is identified now, because its session may end while the frame is queued.
+    // Step 6: the owner replies to the gateway. ReplyQueue calls this method as soon as the transport has capacity.
+    private void SendReplyBatch(IActorRef gateway, ReplyBatch batch)
+    {
+        _telemetry.Traces.End(batch);
+        batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
+        // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference. The
+        // gateway's reference may come directly from Akka, so wrap it first.
+        _node.EncodeToSend(batch).SendTo(_fastPath.Wrap(gateway), Self);
+    }
+
+    // Step 7: the gateway receives the owner's replies, and completes or retries each request.
+    private void OnReplyBatch(ReplyBatch batch, IActorRef owner, Frame frame)
+    {
+        if (_authorizer.MayReply(_node, owner, frame))
+            _coordinator.OnReplies(batch);
+    }
+
+    // Sends the output that the state machine has queued for steps 2, 4 and 6.
+    private void OnFlush()
+    {
+        _isFlushScheduled = false;
+        var output = _coordinator.Flush();
+        foreach (var (members, request) in output.ToReplicas)
+            SendToReplicas(members, request);
+        foreach (var (owner, batch) in output.ToCoordinator)
+            ForwardToOwner(owner, batch);
+        foreach (var (member, response) in output.RefreshResponses)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? response : _node.Encode(response), ActorRefs.NoSender);
+        _replies.SendQueued();
+        foreach (var (gateway, batch) in output.ToGateway)
+            _replies.Send(gateway.GetAddress<IActorRef>(), batch);
+        _otherCells.Flush(NowMs);
+        ScheduleRecheck();
+        DecodeQueuedClientFrames();
+    }
+
+    // The Flush message is queued behind all messages that are already in the mailbox, so output is batched under load.
+    private void ScheduleFlush()
+    {
+        if (_isFlushScheduled)
+            return;
+        _isFlushScheduled = true;
+        Self.Tell(Flush.Instance, ActorRefs.NoSender);
+    }
+
+    // Schedules a delayed flush to check whether a held-back request is due and whether queued replies can be sent. Without
+    // this timer, the checks would not run until the next message arrives.
+    private void ScheduleRecheck()
+    {
+        if (_isRecheckScheduled || !HasDeferredOutput)
+            return;
+        _isRecheckScheduled = true;
+        Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);
+    }
+
     private void OnFrame(Frame frame)
     {
         if (_otherCells.TryHandle(frame, Sender))
             return;
-        if (Codec.PeekKind(frame.Bytes.Span) is not (MessageKind.Requests or MessageKind.RequestReport))
-            ProcessFrame(frame, Sender, caller: default);
-        else if (
-            Caller.Identify(_node, Context.System, Sender, frame) is { } caller
-            && (caller.IsMember || _clientQueue.AdmitOrEnqueue(frame, Sender, caller))
-        )
-            ProcessFrame(frame, Sender, caller);
+        var needsCaller = Codec.PeekKind(frame.Bytes.Span) is MessageKind.Requests or MessageKind.RequestReport;
+        if (!needsCaller)
+        {
+            Decode(frame, Sender, caller: default);
+            return;
+        }
+        // Identify the sender now, because its session may end while the frame is queued.
+        if (Caller.Identify(_node, Context.System, Sender, frame) is not { } caller)
+            return;
+        if (caller.IsMember || _clientQueue.AdmitOrEnqueue(frame, Sender, caller))
+            Decode(frame, Sender, caller);
     }
 
-    private bool ProcessQueuedClientFrames()
+    private void DecodeQueuedClientFrames()
     {
         _clientQueue.OnFlush();
         if (_clientQueue.IsEmpty)
-            return false;
+            return;
         while (_clientQueue.TryDequeue(out var frame, out var sender, out var caller))
-            ProcessFrame(frame, sender, caller);
-        return true;
+            Decode(frame, sender, caller);
+        ScheduleFlush();
     }
 
-    private void ProcessFrame(Frame frame, IActorRef sender, Caller caller)
+    private void Decode(Frame frame, IActorRef sender, Caller caller)
     {
         if (!_node.TryDecode(frame, out var message))
         {
@@ -299,78 +368,22 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             return;
         }
         frame.Release();
-        switch (message)
-        {
-            case ReplicaResponse response when response.From != _node.Self:
-                _node.Counters.ReplicaResponsesReceived++;
-                OnResponse(response);
-                break;
-            case RequestBatch batch:
-                OnRequests(batch, sender, caller);
-                break;
-            case RequestReport report:
-                if (caller.GetDenial(AccessLevel.Read) is null)
-                    _meter.Record(report);
-                break;
-            case ReplyBatch batch when HasSenderAddressOf(batch.From):
-                // If the sender's session has ended, the sender cannot be identified and the frame is dropped.
-                if (Caller.Identify(_node, Context.System, sender, frame) is { IsMember: true })
-                    _coordinator.OnReplies(batch);
-                break;
-            case RefreshRequest refresh when refresh.From != _node.Self:
-                _coordinator.OnRefresh(refresh);
-                break;
-            case ActivityReport activity:
-                _pacer.OnReport(activity.PrincipalIds);
-                break;
-            case AnnouncementBatch batch when batch.From != _node.Self:
-                _coordinator.OnAnnouncements(batch);
-                break;
-            default:
-                _node.Counters.CountBadFrame();
-                break;
-        }
-    }
-
-    // The requests of a client are authorized here, before they can be forwarded, because the shard owner trusts this node.
-    private void OnRequests(RequestBatch batch, IActorRef sender, Caller caller)
-    {
-        var isMember = caller.IsMember;
-        if (!isMember && batch.Requests.Count > MaxRequestsPerClientFrame)
-        {
-            _node.Counters.CountBadFrame();
-            return;
-        }
-        if (!isMember && _audit?.MustDiscard(batch) == true)
-            return;
-        batch = RequestValidation.MarkInvalid(batch, caller, _node.Settings.Limits);
-        for (var i = 0; i < batch.Requests.Count; i++)
-        {
-            // If auditing is enabled, the audit log already records denied writes, so only denied reads are logged here.
-            if (batch.Requests[i] is { IsDenied: true } denied && (_audit is null || denied.Operation.IsRead))
-                _denials.Log(_node, caller, $"{denied.Operation.Kind}", denied.Key.Span);
-        }
-        if (_node.TestHooks is { } hooks && !isMember)
-        {
-            batch = hooks.FilterRequests(batch, out var replies);
-            if (replies.Count > 0)
-                _replies.Send(sender, new ReplyBatch(_node.Self, replies));
-        }
-        _traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, new ReplyTarget(sender), caller.Requester);
-    }
-
-    private bool HasQuorum =>
-        _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
-
-    private void ReleaseStartupRequests()
-    {
-        foreach (var pending in _startupRequests.TakeDue(HasQuorum, NowMs))
-            SubmitIfReady(pending);
+        OnRemoteMessage(message, frame, sender, caller);
     }
 
     private bool HasSenderAddressOf(int member) =>
         member != _node.Self && member < _node.Peers.Count && Sender.Path.Address == _node.Peers[member].Coordinator.Path.Address;
+
+    private void OnCancelRequest(PendingRequest pending)
+    {
+        if (_startupRequests.Remove(pending))
+            Refuse(pending, RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.");
+        _coordinator.Gateway.Cancel(pending);
+    }
+
+    // Refuses a valid request that was not submitted to the gateway. The request metrics count the refusal.
+    private void Refuse(PendingRequest pending, RefusalCode reason, string message) =>
+        _coordinator.Gateway.Deliver(pending, OperationResult.Refused(reason, message));
 
     private void OnMembershipViewChanged(MembershipViewChanged view)
     {
@@ -384,36 +397,46 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         ReleaseStartupRequests();
     }
 
+    private void ReleaseStartupRequests()
+    {
+        foreach (var pending in _startupRequests.TakeDue(HasQuorum, NowMs))
+            SubmitIfReady(pending);
+    }
+
+    private void OnConfigurationInstalled(ConfigurationInstalled installed)
+    {
+        _node = _node.WithConfiguration(installed.Record);
+        _membershipView = null;
+        _coordinator.Adopt(_node.Configuration);
+        _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
+    }
+
     private void OnTick()
     {
         var now = NowMs;
-        var peers = PeerDirectory.For(Context.System);
-        _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
-        peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
+        _load.UpdateOverload(_coordinator.Gateway, hasBacklog: HasQuorum && _coordinator.HasBacklog, now);
         _coordinator.OnTick(now);
         _otherCells.Links.OnTick(now);
-        _audit?.OnTick(now);
+        _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
-        var pages = _coordinator.Proposer.Context.Pages;
-        pages.OnTick(_node.Counters.IsPageCollectorBehind, now);
-        (_node.Counters.PagesWritten, _node.Counters.PagesDeleted) = (pages.Written, pages.Deleted);
-        _node.Counters.ThrottledWrites = _coordinator.Proposer.Context.ThrottledWrites;
-        _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
+        _coordinator.Proposer.Context.Pages.OnTick(_node.Counters.IsPageCollectorBehind, now);
+        _telemetry.OnTick(_coordinator.Gateway, _coordinator.Proposer, now);
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
-        _node.Counters.RequestsPending = _coordinator.Gateway.UnfinishedCount;
-        if (_meter.TakeSummary(now) is { } operations)
-            _node.Counters.Operations = operations;
-        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.UnfinishedCount == 0 && !_coordinator.HasClientRequests)
+        var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests;
+        if (isIdle)
             _ticker.IsBusy = false;
-        // The other members need this node's active users only to throttle requests for large values, so skip the report if no
-        // large value exists. Checking the local store is sufficient, because every member stores every value.
-        if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
-            SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
+        if (_load.TakeActivityReport(_node.LargeValues) is { } report)
+            SendToOtherCoordinators(_node.Encode(report));
         if (now - _lastAnnounceMs < AnnounceIntervalMs)
             return;
         _lastAnnounceMs = now;
-        _traces.EndExpired();
+        _telemetry.Traces.EndExpired();
+        AnnounceOwnedShards();
+    }
+
+    private void AnnounceOwnedShards()
+    {
         if (_coordinator.TakeAnnouncements() is not { } announcements)
             return;
         var frame = _node.Encode(announcements);
@@ -431,52 +454,46 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
     }
 
-    private void Send(CoordinatorOutput output)
+    private void UpdateClocks(object message)
     {
-        foreach (var (members, request) in output.ToReplicas)
-            Send(members, request);
-        foreach (var (member, batch) in output.ToCoordinator)
-        {
-            _node.Counters.RequestsForwarded++;
-            _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
-        }
-        foreach (var (member, response) in output.RefreshResponses)
-            _node.Peers[member].Replica.Tell(member == _node.Self ? response : _node.Encode(response), ActorRefs.NoSender);
-        _replies.SendQueued();
-        foreach (var (gateway, batch) in output.ToGateway)
-            _replies.Send(gateway.GetAddress<IActorRef>(), batch);
+        var now = NowMs;
+        _load.Pacer.NowMs = now;
+        _coordinator.Wake(now);
+        // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
+        // before the next tick.
+        _coordinator.WallMs = WallMs;
+        var isWork = message is not (Tick or Flush) && !OtherCells.IsHeartbeat(message);
+        if (isWork)
+            OnActivity();
     }
 
-    private void Send(MemberSet members, ReplicaRequest request)
+    // Records that the node has received work. If the node was idle, also ticks the coordinator, so that new timeouts start from
+    // the current time.
+    private void OnActivity()
     {
-        NodeTelemetry.RecordBatch(request.Items.Count);
-        var frame = members == MemberSet.Of(_node.Self) ? default : _node.EncodeToSend(request);
-        foreach (var member in members)
-        {
-            if (_membershipView?.Reachable.Contains(member) == true)
-                _traces.StartReplicaActivities(member, _node, request);
-            var replica = _node.Peers[member].Replica;
-            if (member == _node.Self)
-            {
-                replica.Tell(request, Self);
-                continue;
-            }
-            _node.Counters.ReplicaRequestsSent++;
-            frame.SendTo(replica, ActorRefs.NoSender);
-        }
-    }
-
-    // Schedules a delayed flush to check whether a held-back request is due and whether queued replies can be sent. Without
-    // this timer, the checks would not run until the next message arrives.
-    private void ScheduleRecheck()
-    {
-        if (
-            _isRecheckScheduled
-            || (!_coordinator.NeedsRecheck && !_otherCells.Links.HasUnsent && _replies.IsEmpty && !_pacer.IsPausing)
-        )
+        _lastActivityMs = NowMs;
+        if (_ticker.IsBusy)
             return;
-        _isRecheckScheduled = true;
-        Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);
+        _coordinator.OnTick(_lastActivityMs);
+        _ticker.IsBusy = true;
+    }
+
+    protected override void PreStart()
+    {
+        _coordinator.Gateway.RequestCompleted = _telemetry.OnRequestCompleted;
+        if (_authorizer.WriteAudit is { } audit)
+            _coordinator.RemoteRequestEnded = audit.OnRequestEnded;
+        _coordinator.OnTick(NowMs);
+        _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
+        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };
+    }
+
+    protected override void PostStop()
+    {
+        foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
+            Refuse(pending, RefusalCode.NotReady, "The node is shutting down. Nothing was written.");
+        _coordinator.Gateway.Close("The node is shutting down.");
+        _authorizer.WriteAudit?.EndInterval();
     }
 
     private sealed class Recheck

@@ -1,5 +1,5 @@
 using Firecloud.Actors.Runtime;
-using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Coordinators;
 
 namespace Firecloud.Actors.Coordinator;
 

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Access;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -31,6 +32,11 @@ internal static class RequestValidation
                         ?? Validate(request.Key, request.Operation, limits, caller.IsMember),
                 };
     }
+
+    /// <summary>Returns an error message if the request of a caller on this node is invalid, and otherwise null.</summary>
+    public static string? ValidateLocal(PendingRequest pending, SizeLimits limits) =>
+        Validate(pending.Key, pending.Operation, limits, allowReservedKeys: true)
+        ?? (pending.Operation.ValidationError is { } error ? $"{error} Nothing was written." : null);
 
     /// <summary>
     /// Validates the key and value sizes. Only members and local callers may use the keys reserved for cluster metadata. The

@@ -1,10 +1,32 @@
-// Despite its name, this actor runs on every node, not only on the master. The master is the member that has the most votes and
-// therefore breaks ties.
+// The master is the member with the most votes: two of five in the default cluster. It therefore forms a quorum with any one
+// other member and breaks the tie in an even split, while the other three members form a quorum without it. The master casts its
+// votes through its ReplicaActor, and its CoordinatorActor is the preferred owner of every shard.
+//
+// This actor takes no part in the reads and writes of clients. It administers the cluster, including the assignment of the votes.
+// Every member runs one, so that the cluster can be administered while the master is down.
+//
+//   Receives                    From                            Sends
+//   ConfigurationRequest        a client or another cell        ConfigurationReply with the members and their votes
+//   StatusRequest               a client or this node           StatusReply, or NodeStatus within this node
+//   ForwardRequest              a client                        the enclosed request to a member, and its response to the client
+//   MemberRequest, CellRequest  an administrator, the balancer  AdminReply
+//   AdminRequest                an administrator                the request to NodeActor, and its AdminReply to the sender
+//   IssuedCommand               this node                       as for the admin command that it contains
+//   MembershipViewChanged       NodeActor                       nothing
+//   ConfigurationInstalled      NodeActor                       the next messages of a change in progress
+//
+// MembershipChangeRunner carries out membership changes and shard moves with these messages:
+//
+//   Sends                To                              Receives
+//   PendingRequest       the local coordinator           OperationCompleted, with the result of a quorum read or write
+//   ConfigurationUpdate  every member                    ConfigurationInstalled, from this node only
+//   RangePageRequest     the replicas                    RangePage with the records to copy
+//   Ingest               the replicas of another cell    IngestAck
+//   MapUpdate            master actors of other cells    MapUpdate
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -20,10 +42,6 @@ namespace Firecloud.Actors.Master;
 /// </summary>
 internal sealed class MasterActor : UntypedActor, IWithTimers
 {
-    private sealed record TransportStatisticsReceived(IActorRef ReplyTo, Caller? Remote, TransportStatistics? Transport);
-
-    private const int MaxClients = 100;
-
     private const int TickMs = 50;
     private const int IdleTickMs = 1000;
 
@@ -37,47 +55,43 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         IsUnknown = true,
     };
 
-    private readonly DenialAudit _denials = new(Context.System);
-    private readonly CellHealthLog _cellLog = new(Logging.GetLogger(Context.System, "cells"));
-    private readonly StreamMonitor _replicaStream = new();
-    private readonly StreamMonitor _changeStream = new();
-    private readonly long _startedMs;
     private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
     private readonly AdminAudit _audit;
+    private readonly AdminAuthorizer _authorizer;
+    private readonly MembershipChangeRunner _changes;
+    private readonly StatusReporter _status;
     private NodeContext _node;
-    private MembershipChangeRunner _changes = null!;
     private AdaptiveTicker _ticker = null!;
     private MembershipViewChanged? _membershipView;
 
     public MasterActor(NodeContext node)
     {
-        (_node, _startedMs) = (node, node.Time.MonotonicMs());
+        _node = node;
         _audit = new AdminAudit(node.Settings.Security.Audit, Logging.GetLogger(Context.System, "admin"), Context.System.Time());
+        _authorizer = new AdminAuthorizer(Context.System, Self, _audit);
+        _changes = new MembershipChangeRunner(node, Self, Context.System);
+        _status = new StatusReporter(node, Context.System, _changes);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     private MemberSet HealthyMembers => _membershipView is { } view ? view.Usable - view.Suspected : [];
 
-    protected override void PreStart()
-    {
-        _changes = new MembershipChangeRunner(_node, Self, Context.System);
-        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsBusy };
-    }
-
     protected override void OnReceive(object message)
     {
         switch (message)
         {
-            case MembershipViewChanged view when view.Epoch == _node.Configuration.Epoch:
-                _membershipView = view;
+            case Frame frame:
+                OnFrame(frame);
                 break;
-            case MembershipViewChanged:
-                break; // Ignore a membership view from another configuration epoch, because the members may differ.
-            case ConfigurationInstalled installed:
-                _node = _node.WithConfiguration(installed.Record);
-                _membershipView = _membershipView?.Epoch == _node.Configuration.Epoch ? _membershipView : null;
-                _changes.OnConfigurationInstalled(installed);
+            case StatusRequest:
+                OnStatusRequest(remote: null);
+                break;
+            case TransportStatisticsReceived received:
+                ReplyWithStatus(received);
+                break;
+            case IssuedCommand command:
+                OnAdminCommand(command, reply => reply);
                 break;
             case MembershipChangeRunner.OperationCompleted completed:
                 _changes.OnOperationCompleted(completed);
@@ -85,27 +99,14 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case RangePage page:
                 _changes.OnPage(page);
                 break;
+            case MembershipViewChanged view:
+                OnMembershipViewChanged(view);
+                break;
+            case ConfigurationInstalled installed:
+                OnConfigurationInstalled(installed);
+                break;
             case Tick:
-                if (_node.Configuration.Placement.HasOtherCells)
-                    _cellLog.OnTick(_node.Time.MonotonicMs(), BuildScaleOutStatus);
-                _changes.OnTick(HealthyMembers);
-                SampleStreams();
-                break;
-            case IssuedCommand command:
-                Execute(command, reply => reply);
-                break;
-            case StatusRequest:
-                QueryTransportStatistics(remote: null);
-                break;
-            case TransportStatisticsReceived { Remote: { } caller } received:
-                var visible = StatusFilter.Restrict(BuildStatus(received.Transport), caller.Principal);
-                received.ReplyTo.Tell(_node.Encode(new StatusReply(visible.ToJson())), Self);
-                break;
-            case TransportStatisticsReceived received:
-                received.ReplyTo.Tell(BuildStatus(received.Transport), Self);
-                break;
-            case Frame frame:
-                OnFrame(frame);
+                OnTick();
                 break;
             default:
                 Unhandled(message);
@@ -118,13 +119,20 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     {
         switch (_node.TryDecode(frame, out var message) ? message : null)
         {
-            case AdminRequest or MemberRequest or CellRequest or StatusRequest or ForwardRequest:
-                if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
-                    OnRestrictedRequest(message, caller);
+            case ConfigurationRequest:
+                OnConfigurationRequest(frame);
                 break;
-            case MapUpdate update:
-                if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level == AccessLevel.Admin)
-                    _changes.OnMapUpdate(update, Sender);
+            case StatusRequest:
+                if (_authorizer.AuthorizeStatus(_node, Sender, frame) is { } caller)
+                    OnStatusRequest(caller);
+                break;
+            case ForwardRequest forward:
+                if (_authorizer.AuthorizeStatus(_node, Sender, frame) is { } client)
+                    _forwarder.Forward(_node, forward, Sender, client);
+                break;
+            case MemberRequest or CellRequest or AdminRequest:
+                if (_authorizer.AuthorizeCommand(_node, Sender, frame, message) is { } command)
+                    OnAdminCommand(command, _node.Encode);
                 break;
             case RangePage page:
                 _changes.OnPage(page);
@@ -132,13 +140,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case IngestAck ack:
                 _changes.OnIngestAck(ack);
                 break;
-            case ConfigurationRequest:
-                // Even a client without rights may read the configuration. It could not otherwise connect and receive a
-                // permission error.
-                var rights = Caller.Identify(_node, Context.System, Sender, frame)?.Rights ?? ClientRights.Unrestricted;
-                var isReady = _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp;
-                var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);
-                Sender.Tell(_node.Encode(configuration with { ClusterId = _node.ClusterId, Rights = rights }), Self);
+            case MapUpdate update:
+                if (_authorizer.IsAdmin(_node, Sender, frame))
+                    _changes.OnMapUpdate(update, Sender);
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -146,31 +150,43 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         }
     }
 
-    private void OnRestrictedRequest(object request, Caller caller)
+    // Even a client without rights may read the configuration. It could not otherwise connect and receive a permission error.
+    private void OnConfigurationRequest(Frame frame)
     {
-        var node = _node;
-        if (request is AdminRequest or MemberRequest or CellRequest)
+        var rights = _authorizer.GetRights(_node, Sender, frame);
+        var isReady = _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp;
+        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);
+        Sender.Tell(_node.Encode(configuration with { ClusterId = _node.ClusterId, Rights = rights }), Self);
+    }
+
+    // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.
+    private void OnStatusRequest(Caller? remote)
+    {
+        var replyTo = Sender;
+        UdpTransport
+            .GetStatisticsAsync(Context.System)
+            .PipeTo(
+                Self,
+                Self,
+                transport => new TransportStatisticsReceived(replyTo, remote, transport),
+                _ => new TransportStatisticsReceived(replyTo, remote, null)
+            );
+    }
+
+    private void ReplyWithStatus(TransportStatisticsReceived received)
+    {
+        var status = _status.BuildStatus(received.Transport);
+        if (received.Remote is not { } caller)
         {
-            var address = Caller.DescribeAddress(Context.System, caller.Requester);
-            var command = new IssuedCommand(request, caller.Principal.Name, address);
-            if (caller.GetDenial(AccessLevel.Admin) is { } reason)
-                Sender.Tell(node.Encode(_audit.OnDenied(command, AdminReply.Denied(reason))), Self);
-            else
-                Execute(command, node.Encode);
+            received.ReplyTo.Tell(status, Self);
+            return;
         }
-        else if (caller.GetDenial(AccessLevel.Status) is { } denial)
-        {
-            _denials.Log(_node, caller, "Status");
-            Sender.Tell(node.Encode(AdminReply.Denied(denial)), Self);
-        }
-        else if (request is ForwardRequest forward)
-            _forwarder.Forward(node, forward, Sender, caller);
-        else
-            QueryTransportStatistics(caller);
+        var visible = StatusFilter.Restrict(status, caller.Principal);
+        received.ReplyTo.Tell(_node.Encode(new StatusReply(visible.ToJson())), Self);
     }
 
     // Executes an admin command that has been authorized. The commands of all listeners pass through this method.
-    private void Execute(IssuedCommand issued, Func<AdminReply, object> toMessage)
+    private void OnAdminCommand(IssuedCommand issued, Func<AdminReply, object> toMessage)
     {
         var requester = Sender;
         _audit.OnStarted(issued);
@@ -194,189 +210,31 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         object Complete(AdminReply reply) => toMessage(_audit.OnEnded(issued, reply));
     }
 
-    // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.
-    private void QueryTransportStatistics(Caller? remote)
+    private void OnMembershipViewChanged(MembershipViewChanged view)
     {
-        var replyTo = Sender;
-        UdpTransport
-            .GetStatisticsAsync(Context.System)
-            .PipeTo(
-                Self,
-                Self,
-                transport => new TransportStatisticsReceived(replyTo, remote, transport),
-                _ => new TransportStatisticsReceived(replyTo, remote, null)
-            );
+        if (view.Epoch != _node.Configuration.Epoch)
+            return; // The members of another configuration epoch may differ.
+        _membershipView = view;
+        _status.SetMembership(_node, view);
     }
 
-    private ScaleOutStatus BuildScaleOutStatus() =>
-        ScaleOutStatus.Create(
-            _node.OtherCells,
-            [.. (_membershipView?.Usable ?? []).Select(m => _node.Configuration.Members[m])],
-            _node.Configuration.Placement.SuspensionReason,
-            _changes.ExportProgress,
-            _node.GetControlPlaneStatus?.Invoke()
-        );
-
-    private void SampleStreams()
+    private void OnConfigurationInstalled(ConfigurationInstalled installed)
     {
-        var (nowMs, counters) = (_node.Time.MonotonicMs(), _node.Counters);
-        var (kind, records) =
-            _membershipView?.State == NodeState.Recovering
-                ? ("recovery", counters.RecordsRecovered)
-                : ("repair", counters.Records);
-        _replicaStream.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
-        var change = _changes.IsInProgress ? "re-replication" : "move";
-        _changeStream.Update(nowMs, change, _changes.CopyProgress ?? double.NaN, counters.Records);
+        _node = _node.WithConfiguration(installed.Record);
+        if (_membershipView?.Epoch != _node.Configuration.Epoch)
+            _membershipView = null;
+        _status.SetMembership(_node, _membershipView);
+        _changes.OnConfigurationInstalled(installed);
     }
 
-    private NodeStatus BuildStatus(TransportStatistics? transport)
+    private void OnTick()
     {
-        SampleStreams();
-        var (configuration, view) = (_node.Configuration, _membershipView);
-        var usable = view?.Usable ?? [];
-        return new NodeStatus
-        {
-            Node = _node.Self,
-            Address = _node.GetMemberAddress(_node.Self),
-            State = view?.State switch
-            {
-                NodeState.Voting => "voting",
-                NodeState.Recovering => "recovering",
-                NodeState.StoreFailed => "failed",
-                _ => "waiting",
-            },
-            NotVotingReason = view is null ? "The node is starting." : view.NotVotingReason,
-            SuspensionReason = configuration.Placement.SuspensionReason,
-            Cluster = view is { ClusterId: not 0 } ? view.ClusterId.ToString("x", null) : null,
-            Epoch = configuration.Epoch,
-            Revision = _node.Record.Revision,
-            Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
-            Change = _changes.Progress,
-            Streams = [.. new[] { _replicaStream.Status, _changeStream.Status }.OfType<StreamStatus>()],
-            ScaleOut = BuildScaleOutStatus(),
-            Shards = configuration.Shards,
-            VotesReachable = configuration.Votes.CountVotes(usable),
-            VotesNeeded = configuration.Votes.Quorum,
-            Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
-            Store = _node.Counters.Store,
-            Members =
-            [
-                .. configuration
-                    .Members.Select(
-                        (m, i) =>
-                            m == Member.Vacant
-                                ? null
-                                : new MemberStatus(
-                                    i,
-                                    m.ToString(),
-                                    configuration.Votes[i],
-                                    i == configuration.Votes.Master,
-                                    view?.Reachable.Contains(i) ?? false,
-                                    view?.Voting.Contains(i) ?? false,
-                                    view?.Full.Contains(i) ?? false,
-                                    DescribeRoute(i, transport),
-                                    transport?.Peers.Any(p => p.Member == i && p.DirectLinkUp) ?? false,
-                                    i < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[i] : 0,
-                                    GetLinkStatus(i, transport)
-                                )
-                    )
-                    .OfType<MemberStatus>(),
-            ],
-            UsersChecksum = _node.Settings.Access.Users.Checksum,
-            ClientSecretsChecksum = UdpTransport.GetClientSecretsChecksum(Context.System),
-            ReloadError = _node.Reloader?.Error,
-            Clients = GetClientStatuses(transport),
-            Counters = CollectCounters(transport),
-            Tls = _node.Counters.Tls,
-            Operations = _node.Counters.Operations,
-            Version = NodeContext.ProgramVersion,
-            MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
-            MaxValueBytes = _node.Settings.Limits.MaxValueBytes,
-            MemoryBytes = Environment.WorkingSet,
-            ClockMs = _node.Time.UnixMs(),
-            UptimeMs = _node.Time.MonotonicMs() - _startedMs,
-        };
+        _status.LogCellHealth();
+        _changes.OnTick(HealthyMembers);
+        _status.SampleStreams();
     }
 
-    private static ClientStatus[] GetClientStatuses(TransportStatistics? transport) =>
-        transport is null
-            ? []
-            :
-            [
-                .. transport
-                    .Peers.Where(p => p is { Client: not null, Peer: not null })
-                    .OrderByDescending(p => p.ReservedBytes)
-                    .Take(MaxClients)
-                    .Select(p => new ClientStatus(p.Client!, $"{p.Peer!.Host}:{p.Peer.Port}", p.ReservedBytes)),
-            ];
+    protected override void PreStart() => _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsBusy };
 
-    private static LinkStatus? GetLinkStatus(int member, TransportStatistics? transport) =>
-        transport?.Peers.FirstOrDefault(p => p.Member == member) is { } peer
-            ? new LinkStatus(peer.RoundTripMicros, peer.DatagramsOut, peer.Lost, peer.Retransmitted, peer.BytesIn, peer.BytesOut)
-            : null;
-
-    private string? DescribeRoute(int member, TransportStatistics? transport)
-    {
-        if (member == _node.Self)
-            return null;
-        var peer = transport?.Peers.FirstOrDefault(p => p.Member == member);
-        return peer is not { RouteKnown: true } ? "none"
-            : peer.Relays.Count == 0 ? "direct"
-            : "via " + string.Join(" and ", peer.Relays);
-    }
-
-    private SortedDictionary<string, long> CollectCounters(TransportStatistics? transport)
-    {
-        var counters = _node.Counters;
-        return new SortedDictionary<string, long>(StringComparer.Ordinal)
-        {
-            ["badFrames"] = counters.BadFrames,
-            ["behind"] = counters.RecordsBehind,
-            ["expirationLagSeconds"] = counters.ExpirationLagMs / 1000,
-            ["tombstones"] = counters.Tombstones,
-            ["staleCommitSlots"] = counters.StaleCommitSlots,
-            ["recordsToErase"] = counters.RecordsToErase,
-            ["garbagePages"] = counters.GarbagePages,
-            ["garbagePostponedSeconds"] = counters.GarbagePostponedMs / 1000,
-            ["pagesWritten"] = counters.PagesWritten,
-            ["pagesDeleted"] = counters.PagesDeleted,
-            ["throttledWrites"] = counters.ThrottledWrites,
-            ["cleanupFallbacks"] = counters.CleanupFallbacks,
-            ["cleanupsScheduled"] = counters.CleanupsScheduled,
-            ["clientRequests"] = counters.ClientRequests,
-            ["pubsubDelivered"] = counters.MessagesDelivered,
-            ["pubsubDropped"] = counters.MessagesDropped,
-            ["pubsubPublished"] = counters.MessagesPublished,
-            ["pubsubSubscriptions"] = counters.Subscriptions,
-            ["messagesRefused"] = transport?.MessagesRefused ?? 0,
-            ["datagramsDroppedByKernel"] = transport?.KernelDrops ?? -1,
-            ["datagramsForged"] = transport?.Forged ?? 0,
-            ["datagramsMalformed"] = transport?.Malformed ?? 0,
-            ["datagramsReplayed"] = transport?.Replayed ?? 0,
-            ["datagramsUnsealed"] = transport?.Unsealed ?? 0,
-            ["clientBytes"] = transport?.ClientBytes ?? 0,
-            ["clients"] = transport?.Peers.Count(p => p.Client is not null) ?? 0,
-            ["datagramsWrongVersion"] = transport?.WrongVersion ?? 0,
-            ["datagramsWrongKey"] = transport?.WrongKey ?? 0,
-            ["divergent"] = counters.DivergentKeys,
-            ["recordsRepaired"] = counters.RecordsRepaired,
-            ["keys"] = counters.Keys,
-            ["ballotRejections"] = counters.BallotRejections,
-            ["recovered"] = counters.RecordsRecovered,
-            ["relayed"] = transport?.Relayed ?? 0,
-            ["replicaResponsesReceived"] = counters.ReplicaResponsesReceived,
-            ["replicaRequestsHandled"] = counters.ReplicaRequestsHandled,
-            ["replicaRequestsSent"] = counters.ReplicaRequestsSent,
-            ["requestsForwarded"] = counters.RequestsForwarded,
-            ["requestsPending"] = counters.RequestsPending,
-            ["requestsSubmitted"] = counters.RequestsSubmitted,
-            ["routeChanges"] = transport?.RouteChanges ?? 0,
-            ["shardsOwned"] = counters.ShardsOwned,
-            ["suspicions"] = transport?.Suspicions ?? 0,
-            ["transactionCommits"] = counters.Transactions.Commits,
-            ["transactionConflicts"] = counters.Transactions.Conflicts,
-            ["transactionLockWaits"] = counters.Transactions.LockWaits,
-            ["transactionsResolved"] = counters.Transactions.Resolved,
-        };
-    }
+    private sealed record TransportStatisticsReceived(IActorRef ReplyTo, Caller? Remote, TransportStatistics? Transport);
 }

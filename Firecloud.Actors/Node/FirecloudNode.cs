@@ -4,6 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Services;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;

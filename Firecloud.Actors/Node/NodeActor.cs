@@ -7,7 +7,7 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
-using Firecloud.Actors.Watch;
+using Firecloud.Actors.Services;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -84,8 +84,7 @@ internal sealed class NodeActor : UntypedActor
 
     private void CreateChildren()
     {
-        var system = Context.System;
-        var provider = ((ExtendedActorSystem)system).Provider;
+        var system = (ExtendedActorSystem)Context.System;
         var fastPath = FrameFastPath.For(system);
         _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
         // A disk-backed replica must not run on the network receive thread. A slow disk read could block that thread until the
@@ -128,7 +127,10 @@ internal sealed class NodeActor : UntypedActor
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
-        _node.SetPeerResolver(configuration => [.. configuration.Members.Select(CreatePeer)]);
+        var local = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub };
+        _node.SetPeerResolver(configuration =>
+            [.. configuration.Members.Select((member, slot) => slot == _node.Self ? local : ResolvePeer(system, member))]
+        );
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
             Props.Create(() => new MembershipActor(_node, _initialStore)).WithDispatcher(FrameFastPath.ChainDispatcherId),
@@ -143,33 +145,32 @@ internal sealed class NodeActor : UntypedActor
         fastPath.Register(watch);
         fastPath.Register(ranges);
         fastPath.Register(pubSub);
+    }
 
-        Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
-            slot == _node.Self
-                ? new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub }
-            : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
-            : new Peer(
-                ResolveFastPath(member, ActorNames.Replica),
-                ResolveFastPath(member, "coordinator"),
-                ResolveRemote(member, "links"),
-                ResolveRemote(member, ActorNames.Master),
-                ResolveFastPath(member, "watch")
-            )
-            {
-                Ranges = ResolveFastPath(member, ActorNames.Ranges),
-                PubSub = ResolveFastPath(member, PubSubActor.Name),
-            };
+    private static Peer ResolvePeer(ExtendedActorSystem system, Firecloud.Protocol.Model.Member member)
+    {
+        if (member == Firecloud.Protocol.Model.Member.Vacant)
+            return Peer.Vacant;
+        var fastPath = FrameFastPath.For(system);
+        var address = system.Provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
+        return new Peer(
+            ResolveFastPath(ActorNames.Replica),
+            ResolveFastPath("coordinator"),
+            ResolveRemote("links"),
+            ResolveRemote(ActorNames.Master),
+            ResolveFastPath("watch")
+        )
+        {
+            Ranges = ResolveFastPath(ActorNames.Ranges),
+            PubSub = ResolveFastPath(PubSubActor.Name),
+        };
 
         // Heartbeats go through Akka.Remote, which most other messages bypass, so that they also detect an Akka association that
         // has stopped delivering messages.
-        IActorRef ResolveRemote(Firecloud.Protocol.Model.Member member, string name)
-        {
-            var address = provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
-            return provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / name);
-        }
+        IActorRef ResolveRemote(string name) =>
+            system.Provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / name);
 
-        IActorRef ResolveFastPath(Firecloud.Protocol.Model.Member member, string name) =>
-            fastPath.Wrap(ResolveRemote(member, name));
+        IActorRef ResolveFastPath(string name) => fastPath.Wrap(ResolveRemote(name));
     }
 
     protected override void OnReceive(object message)

@@ -1,16 +1,36 @@
-// This actor hosts the replica state machine. The actor decodes frames, syncs the store and sends the responses. The state
-// machine decides which requests receive a response and which responses must wait for a sync.
+// The replica stores the records of its member and votes. Every member runs one. It responds to step 4 of the conversation in
+// CoordinatorActor: a coordinator sends a ReplicaRequest with a batch of operations, and receives a ReplicaResponse.
 //
-// If the store is corrupt, the supervisor restarts this actor with an empty store. After a failed sync, the actor stops
-// responding to requests.
+//   Operation      The replica
+//   Prepare        promises the ballot and returns the key's record (Paxos phase 1).
+//   Accept         promises the ballot and stores the record (Paxos phase 2).
+//   Confirm        promises the ballot, so that the owner can serve a get from its cache.
+//   Read           returns the key's record without a promise.
+//   Purge, Repair  purges a tombstone or stores a missing record, and sends no response.
+//
+// The replica refuses a ballot that is lower than its promise. It responds only when the state that it reports is durable, so a
+// write passes through Dispatch, OnFlush and SyncThenSend. The other messages are:
+//
+//   Receives                        From                               Sends
+//   RangePageRequest                RangeActor, MasterActor, replicas  RangePage
+//   ChangesRequest                  WatchActor                         ChangesResponse
+//   anti-entropy, recovery          other replicas                     requests and responses; see Replica.TryHandle
+//   Ingest                          MasterActor of another cell        IngestAck
+//   SnapshotRequest                 a backup                           SnapshotResponse
+//   StoreQuery                      PageCollectorActor                 the result, through a callback
+//   MembershipViewChanged           MembershipActor                    PromisedBallots to the coordinator, once it can vote
+//   StaleStoreDetected              MembershipActor                    StoreOpened to NodeActor, after a restart
+//   ConfigurationUpdate             MasterActor, NodeActor             ConfigurationInstalled or LocalMemberRemoved to NodeActor
+//   AdminRequest (forced recovery)  MasterActor, through NodeActor     AdminReply
+//   Tick                            its timer                          RefreshRequest to an owner, which returns RefreshResponse
+//
+// The actor also sends RecoveryProgress, ClusterIdentitySynced, DiskSpaceChanged and StoreFailed to NodeActor. The Replica state
+// machine makes the decisions. If the store is corrupt, the supervisor restarts this actor with an empty store.
 using System.Diagnostics;
 using System.Runtime.ExceptionServices;
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
-using Firecloud.Actors.Settings;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -26,8 +46,6 @@ namespace Firecloud.Actors.Replica;
 internal sealed class ReplicaActor : UntypedActor, IWithTimers
 {
     private const int BusyAntiEntropyIntervalMs = 60;
-    private const int DiskCheckIntervalMs = 200;
-    private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
 
     // The tick interval of an idle replica. It equals the interval of the periodic checks for expired keys and free disk space.
@@ -35,10 +53,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private readonly IOpenStore _store;
     private readonly Firecloud.Protocol.Replicas.Replica _replica;
-    private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly IActorRef _parent = Context.Parent;
-    private readonly SlowSyncDetector _slowSyncs = new();
-    private readonly IReadOnlyList<string> _movedAsideDirectories;
+    private readonly ReplicaReporter _reporter;
+    private readonly DiskSpaceMonitor _diskSpace;
+    private readonly TransferAuthorizer _transfers;
     private readonly RemoteActors _masters = new(
         Context.System,
         Context.System.Name,
@@ -46,19 +64,13 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     );
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
-    private long _lastDiskCheckMs;
-    private int _diskCheckCount;
-    private (long SizeBytes, long PendingCompactionBytes) _size;
     private bool _hasFailed;
     private bool _isFlushScheduled;
-    private long _loggedDivergenceCount;
-    private RecoveryProgress? _lastProgress;
 
     public ReplicaActor(NodeContext node, Func<IOpenStore> openStore)
     {
         (_node, _store) = (node, openStore());
         _store.LargeValues = node.LargeValues;
-        _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(
             frame,
@@ -76,38 +88,18 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             Random.Shared,
             address: node.Settings.Address
         );
+        var log = Context.GetLogger();
+        _reporter = new ReplicaReporter(_replica, _store, node.Counters, log);
+        _diskSpace = new DiskSpaceMonitor(_replica, _store, node, log, change => _parent.Tell(change, Self));
+        _transfers = new TransferAuthorizer(_replica, Context.System, () => _node);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _node.Time.MonotonicMs();
 
-    protected override void PreStart()
-    {
-        _ticker = new AdaptiveTicker(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.AntiEntropyIntervalMs))
-        {
-            IsBusy = true,
-        };
-        BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
-        CheckDiskSpace();
-        var self = Self;
-        _store.StartScrub(_replica.Pacer, error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));
-    }
-
-    protected override void PreRestart(Exception reason, object message)
-    {
-        if (reason is StoreCorruptedException)
-            _store.Abandon(reason.Message);
-        base.PreRestart(reason, message);
-    }
-
-    protected override void PostRestart(Exception reason)
-    {
-        Context.Parent.Tell(StoreOpened.From(_store), Self);
-        base.PostRestart(reason);
-    }
-
-    protected override void PostStop() => _store.Dispose();
+    private bool IsRecoveringOrRepairing =>
+        !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
 
     protected override void OnReceive(object message)
     {
@@ -118,7 +110,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         try
         {
-            Handle(message);
+            Dispatch(message);
         }
         catch (Exception e) when (StoreFailedException.FromException(e, _node.Settings.Storage.DataDirectory) is { } failure)
         {
@@ -127,18 +119,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
 
-    // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
-    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads. A flush can also
-    // execute a queued range read, but that read's request has already moved the actor off the sender's thread.
-    private static bool CanRunWithoutDiskAccess(object message) =>
-        message switch
-        {
-            Frame frame => Codec.HasOnlyConfirms(frame.Bytes.Span),
-            ReplicaRequest local => local.Items.All(i => i.Operation == ReplicaOperation.Confirm),
-            _ => message is Flush,
-        };
-
-    private void Handle(object message)
+    private void Dispatch(object message)
     {
         switch (message)
         {
@@ -147,49 +128,43 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame);
-                frame.Release();
-                break;
-            case RefreshResponse or RangePage:
-                _replica.TryHandle(message);
-                break;
-            case ChangesRequest local:
-                _replica.OnChangesRequest(local);
-                break;
-            case RangePageRequest local:
-                _replica.OnRangePageRequest(local);
                 break;
             case Flush or FlushWithBulkStep:
                 _isFlushScheduled = false;
                 OnFlush(mayRunBulkStep: message is FlushWithBulkStep);
                 break; // Range reads that are still queued may need another flush.
             case SyncCompleted synced:
-                OnSynced(synced);
+                OnSyncCompleted(synced);
+                break;
+            case RangePageRequest local:
+                _replica.OnRangePageRequest(local);
+                break;
+            case ChangesRequest local:
+                _replica.OnChangesRequest(local);
+                break;
+            case RefreshResponse or RangePage:
+                _replica.TryHandle(message);
                 break;
             case StoreQuery query:
                 query.Run(_store, _replica.Pacer);
                 return;
-            case ScrubFailed scrubFailure:
-                OnScrubFailed(scrubFailure);
-                return;
             case MembershipViewChanged membership:
                 OnMembershipViewChanged(membership);
                 break;
+            case StaleStoreDetected stale:
+                OnStaleStoreDetected(stale);
+                return;
             case ConfigurationUpdate update:
                 _replica.OnConfigurationCommitted(update.Record);
                 break;
-            case StaleStoreDetected stale:
-                // A stale store, such as one restored from a snapshot, has lost Paxos promises. Treat it as corrupt, so that the
-                // replica recovers from the other members.
-                if (stale.StoreId == _store.Identity.Id)
-                    throw new StoreCorruptedException(
-                        $"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}"
-                    );
+            case AdminRequest { Command: AdminCommand.ForceRecovery }:
+                Sender.Tell(ForceRecoveryCommand.Execute(_replica, _node, _hasFailed));
+                break;
+            case ScrubFailed scrubFailure:
+                OnScrubFailed(scrubFailure);
                 return;
             case Tick:
                 OnTick();
-                break;
-            case AdminRequest { Command: AdminCommand.ForceRecovery }:
-                Sender.Tell(ForceRecovery());
                 break;
             default:
                 Unhandled(message);
@@ -197,195 +172,29 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         if (_replica.HasBackgroundWork)
             _ticker.IsBusy = true;
+        ScheduleFlush();
+    }
+
+    // Handles a message from another node. A ReplicaRequest reaches Replica.OnRequest, as a local one does.
+    private void OnFrame(Frame frame)
+    {
+        var isHandled =
+            _node.TryDecode(frame, out var message)
+            && (_replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
+        _reporter.CountFrame(message, isHandled);
+        frame.Release();
+    }
+
+    // The Flush message is queued behind all messages that are already in the mailbox, so concurrent writes share one sync.
+    private void ScheduleFlush()
+    {
         if (_isFlushScheduled || !_replica.HasOutput)
             return;
         _isFlushScheduled = true;
         Self.Tell(_replica.HasDueBulkStep ? new FlushWithBulkStep() : Flush.Instance, ActorRefs.NoSender);
     }
 
-    // A failed write or sync is never retried, because the written data may be lost. The node stops voting, and responses that
-    // were waiting for the sync are never sent.
-    private void Fail(StoreFailedException failure)
-    {
-        _hasFailed = true;
-        _log.Error(failure, "F210 This node has stopped voting because its store failed: {Error}", failure.Message);
-        _parent.Tell(new StoreFailed(failure.Message), Self);
-    }
-
-    private void OnFrame(Frame frame)
-    {
-        if (
-            !_node.TryDecode(frame, out var message)
-            || !(_replica.TryHandle(message) || TryIngest(message, frame) || TrySnapshot(message, frame))
-        )
-            _node.Counters.CountBadFrame();
-        else if (message is ReplicaRequest)
-            _node.Counters.ReplicaRequestsHandled++;
-    }
-
-    private bool TryIngest(object message, Frame frame)
-    {
-        if (message is not Ingest ingest || Caller.Identify(_node, Context.System, Sender, frame) is not { IsMember: true })
-            return false;
-        var address = Sender.Path.Address;
-        _replica.OnIngest(ingest, new(address.Host!, address.Port!.Value));
-        return true;
-    }
-
-    private bool TrySnapshot(object message, Frame frame)
-    {
-        if (message is not SnapshotRequest request)
-            return false;
-        if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level != AccessLevel.Admin)
-            return false;
-        var backup = Sender;
-        // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
-        if (request.ClusterId == _node.Configuration.GetClusterId(_node.ClusterId))
-            _replica.OnSnapshotRequest(request, NowMs, _node.Time.UnixMs(), Respond);
-        else
-            Respond(new(IsDone: false));
-        return true;
-
-        void Respond(SnapshotResponse response) => Send((backup, _node.Encode(response)));
-    }
-
-    private void CheckDiskSpace()
-    {
-        _lastDiskCheckMs = NowMs;
-        var (storage, diskSpace) = (_node.Settings.Storage, _store.Poll());
-        var hasChanged = diskSpace.IsFull != _replica.DiskSpace.IsFull;
-        _replica.DiskSpace = diskSpace;
-        if (_diskCheckCount++ % DiskChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
-            _size = _store.GetSize();
-        var status = new StoreStatus(
-            storage.IsOnDisk ? "disk" : "memory",
-            storage.IsOnDisk ? storage.DataDirectory : null,
-            diskSpace.FreeBytes,
-            diskSpace.IsFull,
-            _movedAsideDirectories
-        )
-        {
-            SizeBytes = _size.SizeBytes,
-            PendingCompactionBytes = _size.PendingCompactionBytes,
-            MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
-        };
-        _node.Counters.Store = status;
-        if (!hasChanged)
-            return;
-        _parent.Tell(new DiskSpaceChanged(status.Full), Self);
-        if (status.Full)
-            _log.Warning(
-                "F211 {Store} is full ({Usage}). The node does not accept new values. {Remedy}",
-                status.DescribeLocation(),
-                status.DescribeUsage(),
-                status.DescribeRemedy()
-            );
-        else
-            _log.Info("F212 {Store} is no longer full ({Usage}).", status.DescribeLocation(), status.DescribeUsage());
-    }
-
-    private void OnScrubFailed(ScrubFailed scrubFailure)
-    {
-        if (scrubFailure.Store != _store)
-            return;
-        ExceptionDispatchInfo.Throw(scrubFailure.Error);
-    }
-
-    private void OnMembershipViewChanged(MembershipViewChanged membership)
-    {
-        if (membership.StoreId != _store.Identity.Id || membership.Epoch != _replica.Epoch)
-            return; // Ignore a membership view that was computed for a previous store or for another configuration epoch.
-        var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
-        {
-            ClusterId = membership.ClusterId,
-            DeclaredClusterId = _node.DeclaredClusterId,
-            InitialStoreIds = membership.InitialStoreIds,
-        };
-        _replica.SetView(view, NowMs);
-        // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
-        _ticker.IsBusy = true;
-    }
-
-    private void OnTick()
-    {
-        var now = NowMs;
-        if (now - _lastDiskCheckMs >= DiskCheckIntervalMs)
-            CheckDiskSpace();
-        _replica.OnTick(now, _node.Time.UnixMs());
-        _node.Counters.GarbagePages = _store.Pages.Garbage;
-        _node.Counters.Tombstones = _store.Tombstones.Total;
-        _node.Counters.ExpirationLagMs = RefreshScanner.GetLagMs(_store, _node.Time.UnixMs());
-        if (_replica.CanVote)
-            ReportAntiEntropy(_replica.AntiEntropy);
-        if (_replica.Recovery is { } recovery)
-            ReportRecoveryProgress(recovery);
-        _node.Counters.StreamProgress = _replica.Stream?.Progress ?? double.NaN;
-        _node.Counters.RecordsToErase = _replica.RecordsToErase;
-        // Tick frequently only while the replica is recovering or repairing data. All other periodic work can run at the idle
-        // interval.
-        _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
-    }
-
-    private void ReportAntiEntropy(AntiEntropy antiEntropy)
-    {
-        var counters = _node.Counters;
-        (counters.RecordsBehind, counters.RecordsRepaired, counters.DivergentKeys) = (
-            antiEntropy.MissingRecords,
-            antiEntropy.CopiedRecords,
-            antiEntropy.DivergenceCount
-        );
-        counters.DifferingShards = antiEntropy.DifferingShards;
-        if (antiEntropy.DivergenceCount == _loggedDivergenceCount)
-            return;
-        _loggedDivergenceCount = antiEntropy.DivergenceCount;
-        _log.Error(
-            "F213 DIVERGENCE: two members store different values for the same version of key {Key}. This indicates a bug. Keep the logs, compare "
-                + "the key on every node, and report the problem. Divergences detected so far: {DivergenceCount}.",
-            antiEntropy.LastDivergentKey,
-            antiEntropy.DivergenceCount
-        );
-    }
-
-    private void ReportRecoveryProgress(Recovery recovery)
-    {
-        _node.Counters.RecordsRecovered = recovery.RecordsCopied;
-        _node.Counters.RecordsBehind = recovery.Stream.RemainingRecords;
-        var progress = new RecoveryProgress(recovery.DescribeProgress(_node.GetMemberAddress));
-        if (progress != _lastProgress)
-            _parent.Tell(_lastProgress = progress, Self);
-    }
-
-    private AdminReply ForceRecovery()
-    {
-        if (_hasFailed)
-            return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
-        if (_replica.Recovery is not { } recovery)
-            return new AdminReply(false, "This node is not recovering. Nothing was changed.");
-        if (recovery.RespondingMembers.IsEmpty)
-        {
-            return new AdminReply(
-                false,
-                "This node reaches no member that has its data. Start or reconnect such a member, or restore a backup into a "
-                    + "new cluster. Nothing was changed."
-            );
-        }
-        if (!recovery.CanForce)
-        {
-            return new AdminReply(
-                false,
-                $"The running members that this node reaches hold fewer than the {_node.Configuration.Votes.Quorum} votes of a "
-                    + "quorum. Restore the connectivity, or start the lost members with empty data directories, and then "
-                    + "repeat the command. Nothing was changed."
-            );
-        }
-        _replica.ForceRecovery();
-        return new AdminReply(
-            true,
-            "Recovery continues without the missing members. Data that only they stored may be lost, including recent "
-                + $"membership changes. The members are now {MemberChange.FormatMembers(_node.Configuration)}."
-        );
-    }
-
+    // Sends the responses that need no sync, and starts the sync for the others.
     private void OnFlush(bool mayRunBulkStep = false)
     {
         var output = _replica.Flush(mayRunBulkStep);
@@ -398,18 +207,16 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         if (output.MustSync)
             SyncThenSend(output.AfterSync);
-        // Check an in-memory store now, because large values can fill a small heap between two periodic checks.
-        if (_store is MemoryRecordStore && _store.Poll().IsFull != _replica.DiskSpace.IsFull)
-            CheckDiskSpace();
+        _diskSpace.OnFlush();
     }
 
+    // Sends the votes only after the sync, so that a crash cannot undo a promise or a record that a coordinator has counted.
     private void SyncThenSend(List<ReplicaMessage> waiting)
     {
         var messages = new List<(IActorRef Recipient, object Message)>(waiting.Count);
         foreach (var outgoing in waiting)
             messages.Add(ResolveRecipient(outgoing));
-        (_node.Counters.Records, _node.Counters.Keys) = (_store.Count, _store.Count - _store.Pages.Records);
-        (_node.Counters.UserKeys, _node.Counters.ExpiringUserKeys, _, _) = _store.Totals;
+        _reporter.UpdateKeyCounts();
         var sync = _store.SyncAsync();
         if (sync.IsCompletedSuccessfully)
         {
@@ -442,14 +249,13 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             );
     }
 
-    private void OnSynced(SyncCompleted synced)
+    private void OnSyncCompleted(SyncCompleted synced)
     {
         if (synced.Store != _store)
             return; // The store was abandoned after the sync started.
         if (synced.Failure is not null)
             ExceptionDispatchInfo.Throw(synced.Failure);
-        if (_slowSyncs.RecordSync(synced.DurationMs, NowMs) is { } warning)
-            _log.Warning("F214 {Warning}", warning);
+        _reporter.OnSyncCompleted(synced.DurationMs, NowMs);
         _replica.OnSynced();
         OnFlush();
     }
@@ -478,12 +284,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (notification)
         {
             case RecoveryCompleted recovered:
-                _node.Counters.RecordsRecovered = recovered.Records;
-                _log.Info(
-                    "F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.",
-                    recovered.Records,
-                    recovered.Incarnation
-                );
+                _reporter.OnRecoveryCompleted(recovered);
                 return (_parent, new RecoveryProgress(null));
             case ReplicaConfigurationInstalled installed:
                 object parentMessage = _replica.IsMember
@@ -497,6 +298,99 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private static void Send((IActorRef Recipient, object Message) outgoing) =>
         outgoing.Recipient.Tell(outgoing.Message, ActorRefs.NoSender);
+
+    private void OnMembershipViewChanged(MembershipViewChanged membership)
+    {
+        var isForThisStoreAndEpoch = membership.StoreId == _store.Identity.Id && membership.Epoch == _replica.Epoch;
+        if (!isForThisStoreAndEpoch)
+            return;
+        var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
+        {
+            ClusterId = membership.ClusterId,
+            DeclaredClusterId = _node.DeclaredClusterId,
+            InitialStoreIds = membership.InitialStoreIds,
+        };
+        _replica.SetView(view, NowMs);
+        // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
+        _ticker.IsBusy = true;
+    }
+
+    // A stale store, such as one restored from a snapshot, has lost Paxos promises. Treat it as corrupt, so that the replica
+    // recovers from the other members.
+    private void OnStaleStoreDetected(StaleStoreDetected stale)
+    {
+        if (stale.StoreId != _store.Identity.Id)
+            return;
+        throw new StoreCorruptedException(
+            $"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}"
+        );
+    }
+
+    private void OnScrubFailed(ScrubFailed scrubFailure)
+    {
+        if (scrubFailure.Store != _store)
+            return;
+        ExceptionDispatchInfo.Throw(scrubFailure.Error);
+    }
+
+    private void OnTick()
+    {
+        var now = NowMs;
+        _diskSpace.OnTick(now);
+        _replica.OnTick(now, _node.Time.UnixMs());
+        _reporter.OnTick(_node.Time.UnixMs());
+        if (_reporter.TakeRecoveryProgress(_node) is { } progress)
+            _parent.Tell(progress, Self);
+        // All other periodic work can run at the idle interval.
+        _ticker.IsBusy = IsRecoveringOrRepairing;
+    }
+
+    // A failed write or sync is never retried, because the written data may be lost. The node stops voting, and responses that
+    // were waiting for the sync are never sent.
+    private void Fail(StoreFailedException failure)
+    {
+        _hasFailed = true;
+        _reporter.OnStoreFailed(failure);
+        _parent.Tell(new StoreFailed(failure.Message), Self);
+    }
+
+    protected override void PreStart()
+    {
+        _ticker = new AdaptiveTicker(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.AntiEntropyIntervalMs))
+        {
+            IsBusy = true,
+        };
+        BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
+        _diskSpace.Check();
+        var self = Self;
+        _store.StartScrub(_replica.Pacer, error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));
+    }
+
+    protected override void PreRestart(Exception reason, object message)
+    {
+        if (reason is StoreCorruptedException)
+            _store.Abandon(reason.Message);
+        base.PreRestart(reason, message);
+    }
+
+    protected override void PostRestart(Exception reason)
+    {
+        Context.Parent.Tell(StoreOpened.From(_store), Self);
+        base.PostRestart(reason);
+    }
+
+    protected override void PostStop() => _store.Dispose();
+
+    // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
+    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads. A flush can also
+    // execute a queued range read, but that read's request has already moved the actor off the sender's thread.
+    private static bool CanRunWithoutDiskAccess(object message) =>
+        message switch
+        {
+            Frame frame => Codec.HasOnlyConfirms(frame.Bytes.Span),
+            ReplicaRequest local => local.Items.All(i => i.Operation == ReplicaOperation.Confirm),
+            _ => message is Flush,
+        };
 
     private sealed record FlushWithBulkStep;
 

@@ -2,9 +2,9 @@ using System.Globalization;
 using System.IO.Hashing;
 using System.Text;
 using Akka.Configuration;
+using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

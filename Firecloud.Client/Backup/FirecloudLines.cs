@@ -223,87 +223,7 @@ public static class FirecloudLines
             using var json = JsonDocument.Parse(line);
             if (json.RootElement.ValueKind != JsonValueKind.Object)
                 throw new ImportLineException(lineNumber, "The line is not a JSON object.");
-            byte[]? key = null,
-                value = null;
-            var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
-            var (kind, declaredKind) = (ValueKind.String, default(ValueKind?));
-            var (offset, count) = (0L, 0L);
-            foreach (var property in json.RootElement.EnumerateObject())
-            {
-                switch (property.Name)
-                {
-                    case "key" or "keyBase64":
-                        key = ReadBytesField(key, property, lineNumber);
-                        break;
-                    case "value" or "valueBase64":
-                        value = ReadBytesField(value, property, lineNumber);
-                        break;
-                    case "fields" or "fieldsBase64":
-                        value = ReadContent(value, property, kind = ValueKind.Hash, lineNumber);
-                        break;
-                    case "members" or "membersBase64":
-                        value = ReadContent(value, property, kind = ValueKind.Set, lineNumber);
-                        break;
-                    case "scores" or "scoresBase64":
-                        value = ReadContent(value, property, kind = ValueKind.SortedSet, lineNumber);
-                        break;
-                    case "elements" or "elementsBase64":
-                        value = ReadContent(value, property, kind = ValueKind.List, lineNumber);
-                        break;
-                    case "offset":
-                        offset = ReadElementCount(property, min: 0, lineNumber);
-                        break;
-                    case "count":
-                        count = ReadElementCount(property, min: 1, lineNumber);
-                        break;
-                    case "type":
-                        declaredKind = ReadType(property.Value, lineNumber);
-                        break;
-                    case "version":
-                        version = ReadVersion(property.Value, lineNumber);
-                        break;
-                    case LeaseName:
-                        leaseMs = ReadLease(property.Value, lineNumber);
-                        break;
-                    case ExpiryName:
-                        expiresAt = ReadExpiry(property.Value, lineNumber);
-                        break;
-                    default:
-                        throw new ImportLineException(
-                            lineNumber,
-                            $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
-                                + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, elements, "
-                                + $"elementsBase64, offset, count, {ExpiryName} and {LeaseName}."
-                        );
-                }
-            }
-            if (declaredKind is not null && declaredKind != kind)
-                throw new ImportLineException(
-                    lineNumber,
-                    "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
-                        + "a zset requires \"scores\", a list requires \"elements\", and a string requires \"value\"."
-                );
-            var record = new BackupRecord(
-                key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
-                value
-                    ?? throw new ImportLineException(
-                        lineNumber,
-                        "The line has no value. Add a \"value\" or \"valueBase64\" field."
-                    ),
-                version,
-                expiresAt
-            )
-            {
-                LeaseMs = leaseMs,
-                ValueKind = kind,
-            };
-            if (count > 0 ? kind == ValueKind.String : offset > 0)
-                throw new ImportLineException(lineNumber, "\"offset\" requires \"count\", which requires a collection.");
-            return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
-                : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
-                : kind != ValueKind.String ? record with { Value = SortFields(value) }
-                : declaredKind is null ? record.WithInferredType()
-                : record;
+            return ReadRecord(json.RootElement, lineNumber);
         }
         catch (JsonException e)
         {
@@ -315,6 +235,96 @@ public static class FirecloudLines
         HashValue.IsWellFormed(fields)
             ? fields
             : HashValue.Encode(CollectionValue.Decode(fields, ValueKind.Hash).Select(f => (f.Name.ToArray(), f.Value.ToArray())));
+
+    private static BackupRecord ReadRecord(JsonElement line, long lineNumber)
+    {
+        byte[]? key = null,
+            value = null;
+        var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
+        var (kind, declaredKind) = (ValueKind.String, default(ValueKind?));
+        var (offset, count) = (0L, 0L);
+        foreach (var property in line.EnumerateObject())
+        {
+            switch (property.Name)
+            {
+                case "key" or "keyBase64":
+                    key = ReadBytesField(key, property, lineNumber);
+                    break;
+                case "value" or "valueBase64":
+                    value = ReadBytesField(value, property, lineNumber);
+                    break;
+                case "fields" or "fieldsBase64":
+                    value = ReadContent(value, property, kind = ValueKind.Hash, lineNumber);
+                    break;
+                case "members" or "membersBase64":
+                    value = ReadContent(value, property, kind = ValueKind.Set, lineNumber);
+                    break;
+                case "scores" or "scoresBase64":
+                    value = ReadContent(value, property, kind = ValueKind.SortedSet, lineNumber);
+                    break;
+                case "elements" or "elementsBase64":
+                    value = ReadContent(value, property, kind = ValueKind.List, lineNumber);
+                    break;
+                case "offset":
+                    offset = ReadElementCount(property, min: 0, lineNumber);
+                    break;
+                case "count":
+                    count = ReadElementCount(property, min: 1, lineNumber);
+                    break;
+                case "type":
+                    declaredKind = ReadType(property.Value, lineNumber);
+                    break;
+                case "version":
+                    version = ReadVersion(property.Value, lineNumber);
+                    break;
+                case LeaseName:
+                    leaseMs = ReadLease(property.Value, lineNumber);
+                    break;
+                case ExpiryName:
+                    expiresAt = ReadExpiry(property.Value, lineNumber);
+                    break;
+                default:
+                    throw UnknownField(property, lineNumber);
+            }
+        }
+        CheckDeclaredType(declaredKind, kind, lineNumber);
+        var record = new BackupRecord(
+            key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
+            value
+                ?? throw new ImportLineException(lineNumber, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
+            version,
+            expiresAt
+        )
+        {
+            LeaseMs = leaseMs,
+            ValueKind = kind,
+        };
+        if (count > 0 ? kind == ValueKind.String : offset > 0)
+            throw new ImportLineException(lineNumber, "\"offset\" requires \"count\", which requires a collection.");
+        return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
+            : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
+            : kind != ValueKind.String ? record with { Value = SortFields(value) }
+            : declaredKind is null ? record.WithInferredType()
+            : record;
+    }
+
+    private static ImportLineException UnknownField(JsonProperty property, long lineNumber) =>
+        new(
+            lineNumber,
+            $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
+                + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, elements, "
+                + $"elementsBase64, offset, count, {ExpiryName} and {LeaseName}."
+        );
+
+    private static void CheckDeclaredType(ValueKind? declaredKind, ValueKind kind, long lineNumber)
+    {
+        if (declaredKind is not null && declaredKind != kind)
+            throw new ImportLineException(
+                lineNumber,
+                "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
+                    + "a zset requires \"scores\", a list requires \"elements\", and a string requires \"value\"."
+            );
+    }
 
     private static long ReadElementCount(JsonProperty property, int min, long lineNumber) =>
         property.Value.ValueKind == JsonValueKind.Number && property.Value.TryGetInt64(out var number) && number >= min

@@ -73,7 +73,8 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             return ResultConverter.ToEntry(await pending!.ConfigureAwait(false));
         var expiresAt = lastExpiryChange?.ResolveExpiry(call.WallMs) ?? (await pending!.ConfigureAwait(false)).ExpiresAt;
         // A put with a past expiration acts as a delete, which leaves no expiration for a later put to keep.
-        if (lastExpiryChange is { ExpiresFromNow: false } && expiresAt != 0 && expiresAt <= call.WallMs)
+        var hasExpired = lastExpiryChange is { ExpiresFromNow: false } && expiresAt != 0 && expiresAt <= call.WallMs;
+        if (hasExpired)
         {
             if (!KeepsExpiry(lastWrite))
                 return null;
@@ -97,9 +98,9 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         type is not null
         && (IsGeneric(type, typeof(Task<>)) ? IsTask(type.GenericTypeArguments[0]) : IsNestedTask(type.BaseType));
 
-    private static bool IsTask(Type? type) =>
-        type is not null
-        && (type.IsAssignableTo(typeof(Task)) || type == typeof(ValueTask) || IsGeneric(type, typeof(ValueTask<>)));
+    private static bool IsTask(Type? type) => type is not null && (type.IsAssignableTo(typeof(Task)) || IsValueTask(type));
+
+    private static bool IsValueTask(Type type) => type == typeof(ValueTask) || IsGeneric(type, typeof(ValueTask<>));
 
     private static bool IsGeneric(Type type, Type definition) =>
         type.IsGenericType && type.GetGenericTypeDefinition() == definition;
@@ -136,7 +137,8 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             var use = Use(key);
             if (use.Writes.FindLast(write => !KeepsExpiry(write)) is { } change)
                 return (null, use.Writes[^1], change);
-            if (use.Read is null && known is not null && !known.ContainsKey(key))
+            var isFirstReadOfOtherKey = use.Read is null && known is not null && !known.ContainsKey(key);
+            if (isFirstReadOfOtherKey)
                 _usedOtherKey.TrySetResult();
             return (
                 use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key),
@@ -172,17 +174,21 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         || done.Result.Version == key.Read.Version;
 #pragma warning restore RS0030
 
-    private bool UsesOnly(IReadOnlyList<TransactionKey> keys) =>
-        keys.Count(key => _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0)) == _keys.Count;
+    private bool UsesOnly(IReadOnlyList<TransactionKey> keys) => keys.Count(IsUsedAsDeclared) == _keys.Count;
+
+    private bool IsUsedAsDeclared(TransactionKey key) =>
+        _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0);
+
+    private bool IsValidBlindWrite(Key key, TransactionRunner runner) =>
+        _keys[key].Read is null && runner.Validate(key, mayWrite: true) is null;
 
     private bool TryAcquireWrittenKeys(Transaction transaction, TransactionRunner runner)
     {
         Key[] added = [.. _keys.Keys.Except(transaction.Keys.Select(key => key.Key))];
-        if (
-            added.Length == 0
-            || transaction.Keys.Count + added.Length > Transaction.MaxKeys
-            || added.Any(key => _keys[key].Read is not null || runner.Validate(key, mayWrite: true) is not null)
-        )
+        if (added.Length == 0)
+            return false;
+        var exceedsKeyLimit = transaction.Keys.Count + added.Length > Transaction.MaxKeys;
+        if (exceedsKeyLimit || !added.All(key => IsValidBlindWrite(key, runner)))
             return false;
         foreach (var key in added)
             transaction.Acquire(new TransactionKey(key, true));

@@ -11,8 +11,8 @@ namespace Firecloud.Host.Commands;
 /// <summary>Parses the command line so that a key or value is never mistaken for an option or a parser directive.</summary>
 /// <remarks>
 /// System.CommandLine treats many ordinary strings as syntax, such as /h, @file, [name], -hello and --json:x. This class
-/// therefore separates options from operands by the rules of getopt, and places all operands after "--". If no command is given,
-/// <c>serve</c> is assumed.
+/// therefore separates options from operands by the rules of getopt, and places all operands after "--". Options may precede the
+/// command. If no command is given, <c>serve</c> is assumed.
 /// </remarks>
 internal static class CommandLine
 {
@@ -67,8 +67,6 @@ internal static class CommandLine
             var argument = args[i];
             if (operands.Count == 0 && command.Subcommands.FirstOrDefault(c => c.Name == argument) is { } subcommand)
             {
-                if (options.Count > 0)
-                    throw new BadInputException($"Options must follow the command. Move them after '{argument}'.");
                 command = subcommand;
                 path.Add(argument);
             }
@@ -76,6 +74,7 @@ internal static class CommandLine
             {
                 // The argument is not an option. A lone "-" and negative numbers are operands, although they start with a dash.
                 operands.Add(argument);
+                CheckNotMistypedCommand(command, operands);
             }
             else if (HasName(help, argument))
             {
@@ -83,8 +82,7 @@ internal static class CommandLine
             }
             else
             {
-                var known = command == root ? root.Options.Concat(serve.Options) : command.Options;
-                options.AddRange(ReadOption(known, args, ref i));
+                options.AddRange(ReadOption(GetReachableOptions(command), args, ref i));
             }
         }
         if (helpName is not null)
@@ -98,6 +96,9 @@ internal static class CommandLine
         // Default to the serve command if no command is given. Options of the root command, such as --version, are the exception.
         if (command == root && !root.Options.Any(o => options.Contains(o.Name)))
             (command, path) = (serve, [serve.Name]);
+        if (command != root && command.Action is null)
+            throw new BadInputException($"'{GetFullName(command)}' requires a subcommand. {ListSubcommands(command)}");
+        CheckOptionsApply(command, options);
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
             throw new BadInputException(
                 "The command to run must follow -- as in: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
@@ -116,6 +117,49 @@ internal static class CommandLine
         }
         return operands.Count == 0 ? [.. path, .. options] : [.. path, .. options, EndOfOptions, .. operands];
     }
+
+    // An option can precede its command, so it is also looked up in all subcommands. Any match will do, because options with the
+    // same name have the same syntax.
+    private static IEnumerable<Option> GetReachableOptions(Command command) =>
+        command.Options.Concat(command.Subcommands.SelectMany(GetReachableOptions));
+
+    private static void CheckOptionsApply(Command command, List<string> tokens)
+    {
+        // An empty token is the value of the option before it.
+        foreach (var token in tokens.Where(t => t.Length > 0))
+        {
+            var name = token.Split('=')[0];
+            if (command.Options.Any(o => o.Name == name))
+                continue;
+            var note = command.Name == ServeCommand.Name ? ", which is the default command" : "";
+            throw new BadInputException(
+                $"{name} is not an option of '{GetFullName(command)}'{note}. Omit the option, or specify another command."
+            );
+        }
+    }
+
+    // Throws if the first operand can only have been meant as a subcommand.
+    private static void CheckNotMistypedCommand(Command command, List<string> operands)
+    {
+        if (command.Subcommands.Count == 0 || operands.Count <= command.Arguments.Count)
+            return;
+        var word = operands[0];
+        var isIndexOrAddress = word is [>= '0' and <= '9', ..] || word.Contains(':', StringComparison.Ordinal);
+        if (command is RootCommand && isIndexOrAddress)
+            return;
+        var error = $"Unknown command '{word}' for '{GetFullName(command)}'.";
+        if (CommandSuggestions.Suggest(command, word) is { } suggestion)
+            throw new BadInputException($"{error} {suggestion}");
+        // If the command takes operands itself, the parser reports the surplus operand instead.
+        if (command.Arguments.Count == 0)
+            throw new BadInputException(command is RootCommand ? error : $"{error} {ListSubcommands(command)}");
+    }
+
+    private static string ListSubcommands(Command command) =>
+        $"Specify one of: {string.Join(", ", command.Subcommands.Select(c => c.Name))}.";
+
+    private static string GetFullName(Command command) =>
+        command.Parents.FirstOrDefault() is Command parent ? $"{GetFullName(parent)} {command.Name}" : "firecloud";
 
     // Reads an option of the form "--flag", "--name value" or "--name=value". On return, the index points to the last argument
     // that was consumed.

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.CommandLine.Help;
 using Firecloud.Host.Commands.Backups;
 using Firecloud.Host.Commands.Cluster;
 using Firecloud.Host.Commands.Data;
@@ -14,38 +15,49 @@ internal static class CommandTree
     public static RootCommand Create()
     {
         var root = new RootCommand("Firecloud is a strongly consistent, replicated key-value store.");
-        Command[] commands =
+        var nodes = ClientCommands.NodesOption;
+        var json = ClientCommands.JsonOption;
+        HelpGroup[] groups =
         [
-            ServeCommand.Create(),
-            DevCommand.Create(),
-            KeyCommands.CreateGet(),
-            KeyCommands.CreatePut(),
-            KeyCommands.CreateDelete(),
-            StatusCommand.Create(ClientCommands.NodesOption, ClientCommands.JsonOption, ClientCommands.TimeoutOption),
-            KeyCommands.CreateCompareAndSet(),
-            KeyCommands.CreateIncrement(),
-            TxnCommand.Create(ClientCommands.JsonOption),
-            KeyCommands.CreateTimeToLive(),
-            ScanCommand.Create(ClientCommands.JsonOption),
-            DeletePrefixCommand.Create(ClientCommands.JsonOption),
-            WatchCommand.Create(ClientCommands.JsonOption),
-            LockCommand.Create(),
-            .. LockAdminCommands.CreateAll(ClientCommands.JsonOption),
-            LoadCommand.Create(),
-            DoctorCommand.Create(ClientCommands.NodesOption, ClientCommands.JsonOption),
-            .. BackupCommands.CreateAll(ClientCommands.NodesOption, ClientCommands.JsonOption),
-            .. MemberCommands.CreateAll(ClientCommands.NodesOption, ClientCommands.JsonOption),
-            CellCommands.Create(ClientCommands.NodesOption, ClientCommands.JsonOption),
-            .. AdminCommands.CreateAll(),
-            InitCommand.Create(),
-            ConfigCommand.Create(),
-            CompletionCommand.Create(),
-            SecretOptions.CreateClientSecretCommand(),
-            SecretOptions.CreateNewSecretCommand(),
-            HashPasswordCommand.Create(),
+            new("Run nodes", [ServeCommand.Create(), DevCommand.Create(), InitCommand.Create(), ConfigCommand.Create()]),
+            new(
+                "Read and write keys",
+                [
+                    KeyCommands.CreateGet(),
+                    KeyCommands.CreatePut(),
+                    KeyCommands.CreateDelete(),
+                    KeyCommands.CreateCompareAndSet(),
+                    KeyCommands.CreateIncrement(),
+                    TxnCommand.Create(json),
+                    KeyCommands.CreateTimeToLive(),
+                    ScanCommand.Create(json),
+                    DeletePrefixCommand.Create(json),
+                    WatchCommand.Create(json),
+                ]
+            ),
+            new("Use locks", [LockCommand.Create(), .. LockAdminCommands.CreateAll(json)]),
+            new(
+                "Inspect a cluster",
+                [
+                    StatusCommand.Create(nodes, json, ClientCommands.TimeoutOption),
+                    DoctorCommand.Create(nodes, json),
+                    LoadCommand.Create(),
+                ]
+            ),
+            new(
+                "Change a cluster",
+                [.. MemberCommands.CreateAll(nodes, json), CellCommands.Create(nodes, json), .. AdminCommands.CreateAll()]
+            ),
+            new("Back up and transfer data", [.. BackupCommands.CreateAll(nodes, json)]),
+            new(
+                "Create credentials",
+                [SecretOptions.CreateNewSecretCommand(), SecretOptions.CreateClientSecretCommand(), HashPasswordCommand.Create()]
+            ),
+            new("Set up the shell", [CompletionCommand.Create()]),
         ];
-        foreach (var command in commands)
+        foreach (var command in groups.SelectMany(group => group.Commands))
             root.Subcommands.Add(command);
+        root.Options.OfType<HelpOption>().Single().Action = new GroupedHelpAction(groups);
         return root;
     }
 }

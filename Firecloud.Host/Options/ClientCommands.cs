@@ -23,12 +23,14 @@ internal static class ClientCommands
 
     public static readonly Option<bool> JsonOption = new("--json") { Description = "Print JSON instead of text." };
 
-    public static readonly Option<int> TimeoutOption = new("--timeout")
-    {
-        Description = "The operation timeout in milliseconds (10 to 600000).",
-        DefaultValueFactory = _ => 5000,
-        Validators = { ValidateTimeout },
-    };
+    public static readonly Option<Duration> TimeoutOption = DurationOption.Create(
+        "--timeout",
+        "The operation timeout",
+        min: TimeSpan.FromMilliseconds(10),
+        max: TimeSpan.FromMinutes(10),
+        defaultValue: TimeSpan.FromSeconds(5),
+        inMilliseconds: true
+    );
 
     /// <summary>Adds the connection options (node addresses, timeout and secret) to a command.</summary>
     public static Command AddConnectionOptions(Command command)
@@ -45,7 +47,7 @@ internal static class ClientCommands
     {
         try
         {
-            var timeout = TimeSpan.FromMilliseconds(parseResult.GetValue(TimeoutOption));
+            var timeout = parseResult.GetValue(TimeoutOption).Value;
             var options = SecretOptions.ApplyTo(
                 parseResult,
                 new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout }
@@ -95,17 +97,5 @@ internal static class ClientCommands
             if (HostPort.ParseOrGetError(node, out _, out _) is { } error)
                 result.AddError(error);
         }
-    }
-
-    private static void ValidateTimeout(OptionResult result)
-    {
-        // Skip values that are not integers, because the parser already reports them.
-        if (
-            result.Tokens.Count == 0
-            || !int.TryParse(result.Tokens[0].Value, out var timeoutMs)
-            || timeoutMs is >= 10 and <= 600_000
-        )
-            return;
-        result.AddError($"--timeout {timeoutMs} is out of range. Specify 10 to 600000 milliseconds.");
     }
 }

@@ -20,7 +20,7 @@ internal static class LegacyArguments
         if (!int.TryParse(arguments[0], NumberStyles.None, CultureInfo.InvariantCulture, out var index))
         {
             throw new ConfigurationException(
-                $"'{arguments[0]}' is not a known command or a zero-based node index. Run 'firecloud --help' for usage."
+                $"'{arguments[0]}' is not a valid INDEX. Specify the position of this node among the addresses that follow, starting at 0, or use --config FILE."
             );
         }
         if (addresses.Length is < 1 or > Votes.MaxMembers)

@@ -6,7 +6,7 @@ namespace Firecloud.IntegrationTests.Bench;
 /// <summary>Tests the network that delays the packets between the members of a benchmarked store.</summary>
 public sealed class DelayedNetworkTests
 {
-    [ConditionalFact(Needs.NetworkNamespaces)]
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.TunDevice)]
     public async Task DelayedNetwork_delays_every_link_between_members_by_the_current_round_trip_time()
     {
         await using var network = await DelayedNetwork.CreateAsync(3, TimeSpan.FromMilliseconds(20));

@@ -61,7 +61,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         Directory.Delete(_directory, recursive: true);
     }
 
-    [ConditionalFact(Needs.Containers)]
+    [ConditionalFact(Needs.Containers, Needs.Redis)]
     public async Task Compose_file_starts_a_working_cluster_of_four_containers()
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));

@@ -12,7 +12,14 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [ConditionalFact(Needs.NetworkNamespaces, Needs.OpenSsl, Needs.Curl, Needs.Redis, Needs.PythonRedis)]
+    [ConditionalFact(
+        Needs.NetworkNamespaces,
+        Needs.Unshare,
+        Needs.DeploymentTools,
+        Needs.OpenSsl,
+        Needs.Redis,
+        Needs.PythonRedis
+    )]
     public async Task Documented_deployment_serves_every_call_during_rotations_and_rolling_restarts()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));

@@ -1,5 +1,5 @@
 using System.Text.Json.Nodes;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Commands.Node;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;

@@ -69,7 +69,7 @@ public sealed class DoctorCommandTests
         Assert.StartsWith("The node is running", report.Output, StringComparison.Ordinal);
     }
 
-    [ConditionalFact(Needs.NetworkNamespaces, Needs.Strace)]
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.Unshare, Needs.Strace)]
     public async Task Doctor_reports_problems_with_the_machine_setup()
     {
         // This script runs the doctor command with three problems: the user does not own the data files, the MTU is too small,

@@ -112,7 +112,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         // Create a PATH with only sh and grep, so that make finds neither dotnet nor a C compiler.
         var tools = Directory.CreateDirectory(Path.Combine(_directory, "tools")).FullName;
         foreach (var tool in new[] { "sh", "grep" })
-            File.CreateSymbolicLink(Path.Combine(tools, tool), $"/bin/{tool}");
+            File.CreateSymbolicLink(Path.Combine(tools, tool), Command.Find(tool)!);
         Assert.Contains("The .NET SDK 10 is missing.", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
 
         await File.WriteAllTextAsync(Path.Combine(tools, "dotnet"), "#!/bin/sh\necho '10.0.100 [there]'\n");
@@ -128,7 +128,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
 
     private static Task<ProcessResult> RunMakeWithPathAsync(string path)
     {
-        var info = Command.Program("/usr/bin/make", "-C", LibraryDirectory, "-B", "lib739kv.so");
+        var info = Command.Program(Command.Find("make")!, "-C", LibraryDirectory, "-B", "lib739kv.so");
         info.Environment["PATH"] = path;
         return Command.RunAsync(info);
     }

@@ -62,9 +62,9 @@ public sealed class BadInputTests
     [InlineData("serve --config nowhere.conf", "nowhere.conf does not exist", "Specify the path of a HOCON file")]
     [InlineData("2 a:1 b:2", "INDEX 2 is out of range", "less than the number of addresses (2)")]
     [InlineData("0 a:1 b", "'b' is not a valid address", "Use the form host:port")]
-    [InlineData("frobnicate key", "'frobnicate' is not a known command or a zero-based node index", "--help")]
+    [InlineData("frobnicate key", "Unknown command 'frobnicate'", "--help")]
     [InlineData("get key --node nonsense", "'nonsense' is not a valid address", "Use the form host:port")]
-    [InlineData("get key --timeout 5", "--timeout 5", "Specify 10 to 600000 milliseconds")]
+    [InlineData("get key --timeout 5", "--timeout 5", "Specify 10ms to 10m")]
     [InlineData("cas key value", "Specify exactly one of", "--absent")]
     public async Task Command_exits_with_code_2_and_explains_an_invalid_argument(string arguments, string value, string remedy)
     {
@@ -121,7 +121,7 @@ public sealed class BadInputTests
     [Fact]
     public async Task Client_command_exits_with_code_3_when_no_node_responds()
     {
-        var run = await Command.RunAsync(Command.Host("get", "key", "--node", "127.0.0.1:1", "--timeout", "300"));
+        var run = await Command.RunAsync(Command.Host("--node", "127.0.0.1:1", "--timeout", "0.3s", "get", "key"));
         AssertFailure(3, "None of the nodes 127.0.0.1:1 responded within 300 ms", "Check that the nodes are running", run);
     }
 

@@ -92,7 +92,9 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     public async Task Put_command_accepts_binary_data_only_from_stdin_or_as_base64()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";
-        var done = await RunInShellAsync($"put binary --stdin < <({Bytes}) && cmp <({Bytes}) <(dotnet $HOST get binary --raw)");
+        var done = await RunInShellAsync(
+            $"put binary --stdin < <({Bytes}) && [[ $({Bytes} | base64) == $(dotnet $HOST get binary --raw | base64) ]]"
+        );
         Assert.True(done.ExitCode == 0, $"{done}");
         Assert.Contains(
             "\"valueBase64\":\"/wAK/g==\"",
@@ -167,7 +169,7 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
         Assert.Matches(@"^put  [\d,]+ requests/s  p50 [\d.]+ ms, p99 .*\nget  [\d,]+ requests/s", run.Output);
         var invalid = await node.RunAsync("load", "--seconds", "0");
         Assert.Equal(
-            (2, "--seconds 0 is out of range. Specify 1 to 3600."),
+            (2, "--seconds 0 is out of range. Specify 1s to 1h. A number without a unit is in seconds."),
             (invalid.ExitCode, invalid.Errors.Split('\n')[0].Replace("firecloud: ", ""))
         );
     }

@@ -76,7 +76,7 @@ public sealed class FailureTimingTests
         var status = await cluster.StatusAsync(1);
         Assert.Contains("has lost its state", status.NotVotingReason, StringComparison.Ordinal);
         Assert.Contains("does not vote until it has recovered", status.NotVotingReason, StringComparison.Ordinal);
-        Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
+        Assert.Equal((false, 0L), (status.Serving, status.Counters["storedKeys"]));
         var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() => cluster.Client.GetAsync("key"));
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
         var run = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);

@@ -31,7 +31,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         Assert.Null(await cli.Client.GetAsync(StoreKey.ForLock("cleanup")));
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Setsid)]
     public async Task Lock_command_kills_the_leftover_processes_of_its_program_but_no_unrelated_process()
     {
         using var job = cli.Start(
@@ -48,7 +48,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         await Command.RunAsync(Command.Kill(reader));
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Setsid)]
     public async Task Lock_command_kills_detached_child_processes_when_the_lock_is_lost()
     {
         using var job = cli.Start("exec $FC lock lost --lease 3 -- sh -c '(setsid sleep 40 & echo pid $!); sleep 40'");
@@ -99,7 +99,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
                 env | grep -avE "^(_|SHLVL|FIRECLOUD_LOCK_TOKEN)=" | sort' > state
             bash state > direct
             {{firecloud}} lock state --node $node -- bash state > locked
-            grep -c -a -e ^0027 -e ^root=mine direct; diff -a direct locked
+            grep -c -a -e ^0027 -e ^root=mine direct; LC_ALL=C comm -3 --nocheck-order direct locked
             """
         );
         info.Environment["SCRIPT"] = Path.Combine(Command.Root, "scripts", "firecloud");
@@ -108,7 +108,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         Assert.True(result is { ExitCode: 0, Output: "2\n" }, $"{result}");
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Script)]
     public async Task Lock_command_preserves_terminal_input_and_Ctrl_C_handling()
     {
         using var terminal = cli.Start(

@@ -39,6 +39,7 @@ public sealed class SystemdServiceTests : IDisposable
             await File.WriteAllTextAsync(
                 Path.Combine(_directory, Path.GetFileName(unit)),
                 text.Replace("/opt/firecloud/firecloud", "/bin/true", StringComparison.Ordinal)
+                    .Replace("/bin/kill", "/bin/true", StringComparison.Ordinal)
             );
         }
         var run = await Command.RunAsync(

@@ -16,7 +16,7 @@ public class FullDiskTests
         }
         """;
 
-    [ConditionalFact(Needs.Root)]
+    [ConditionalFact(Needs.Mount)]
     public async Task Cluster_refuses_puts_but_serves_gets_and_deletes_while_all_disks_are_full()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
@@ -70,7 +70,7 @@ public class FullDiskTests
             Assert.Equal(i % 2 == 1, (await cluster.GetAsync(i % 4, $"key-{i}")).Value is not null);
     }
 
-    [ConditionalFact(Needs.Root)]
+    [ConditionalFact(Needs.Mount)]
     public async Task Node_with_a_full_disk_does_not_block_writes_and_catches_up_when_space_is_freed()
     {
         using var disk = new SmallDisk(48);
@@ -84,10 +84,10 @@ public class FullDiskTests
             await cluster.UntilAsync(node, s => s.Members[2].Full);
         for (var i = 0; i < 300; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, $"key-{i}", new string('v', 1000))).Kind);
-        Assert.Equal(0, (await cluster.Node(2).StatusAsync(TimeSpan.FromSeconds(5))).Counters["keys"]);
+        Assert.Equal(0, (await cluster.Node(2).StatusAsync(TimeSpan.FromSeconds(5))).Counters["storedKeys"]);
         Assert.Equal(1000, (await cluster.GetAsync(2, "key-7")).Value!.Length);
         disk.FillAllBut(-1);
-        await cluster.UntilAsync(2, s => !s.Store!.Full && s.Counters["keys"] == 300);
+        await cluster.UntilAsync(2, s => !s.Store!.Full && s.Counters["storedKeys"] == 300);
         await cluster.CrashAsync(2);
     }
 }

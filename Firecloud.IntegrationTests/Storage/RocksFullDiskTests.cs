@@ -12,31 +12,31 @@ public sealed class RocksFullDiskTests : IDisposable
     private const long ReserveBytes = 12 << 20;
     private static readonly string LargeValue = new('v', 20_000);
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(1);
-    private readonly SmallDisk? _disk = OperatingSystem.IsLinux() && Environment.IsPrivilegedProcess ? new SmallDisk(64) : null;
+    private readonly SmallDisk _disk = new(64);
     private readonly StoreFixture _fixture = new();
     private ulong _sequence;
 
     public void Dispose()
     {
         _fixture.Dispose();
-        _disk?.Dispose();
+        _disk.Dispose();
     }
 
-    [ConditionalFact(Needs.Root)]
+    [ConditionalFact(Needs.Mount)]
     public void Store_allocates_its_disk_space_reserve_when_it_opens()
     {
         var store = Open();
         Assert.False(store.IsFull);
         // RocksDB uses up to 8 MiB for its log and manifest.
-        Assert.InRange(_disk!.FreeBytes, (64 << 20) - ReserveBytes - (8 << 20), (64 << 20) - ReserveBytes);
+        Assert.InRange(_disk.FreeBytes, (64 << 20) - ReserveBytes - (8 << 20), (64 << 20) - ReserveBytes);
     }
 
-    [ConditionalFact(Needs.Root)]
+    [ConditionalFact(Needs.Mount)]
     public async Task Store_uses_reserved_space_to_process_deletes_on_a_full_disk()
     {
         var store = Open();
         await PutAsync(store, 400, LargeValue);
-        _disk!.FillAllBut(1 << 20);
+        _disk.FillAllBut(1 << 20);
         store.Poll(); // The store detects the full disk even without a write.
         Assert.Equal((true, false), (store.IsFull, store.IsExhausted));
         Assert.InRange(store.FreeBytes, 10 << 20, 15 << 20);
@@ -53,12 +53,12 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.Equal(400, store.Count);
     }
 
-    [ConditionalFact(Needs.Root)]
+    [ConditionalFact(Needs.Mount)]
     public async Task Store_retries_a_flush_that_failed_on_a_full_disk_and_loses_no_data()
     {
         var store = Open();
         await PutAsync(store, 40, LargeValue);
-        _disk!.FillAllBut(1 << 20);
+        _disk.FillAllBut(1 << 20);
         store.Poll();
         _disk.FillAllBut(0); // The store has released its reserved disk space. Fill that space as well.
         store.Poll();
@@ -89,7 +89,7 @@ public sealed class RocksFullDiskTests : IDisposable
     }
 
     private RocksRecordStore Open() =>
-        _fixture.Open(_fixture.Options with { DataDirectory = _disk!.DataDirectory, ReserveBytes = ReserveBytes });
+        _fixture.Open(_fixture.Options with { DataDirectory = _disk.DataDirectory, ReserveBytes = ReserveBytes });
 
     private async Task PutAsync(RocksRecordStore store, int keys, string? value)
     {

@@ -195,7 +195,10 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             AssertContains("deploy/grafana-dashboard.json", metric);
             AssertContains("deploy/prometheus-alerts.yml", $"{metric} > {backlog.Threshold}\n");
             AssertContains("deploy/prometheus-alerts.yml", backlog.Remedy);
-            AssertContains("Firecloud.Server/Web/Page/page.js", $"[\"{backlog.Counter}\", {backlog.Threshold},");
+            AssertContains(
+                "Firecloud.Server/Web/Page/page.js",
+                $"[\"{backlog.Counter}\", {backlog.Threshold}, {backlog.NormalAmount},"
+            );
         }
 
         static void AssertContains(string file, string text) =>

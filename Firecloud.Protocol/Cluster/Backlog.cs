@@ -20,6 +20,11 @@ internal sealed record Backlog(
     string Remedy
 )
 {
+    /// <summary>Gets the backlog size that normal operation causes. The status shows only a larger backlog.</summary>
+    public long NormalAmount { get; private init; } = Threshold / 10;
+
+    private string? SingularLabel { get; init; }
+
     /// <summary>Gets the backlog of records whose shards have moved to another cell.</summary>
     public static Backlog RecordsToErase { get; } =
         new(
@@ -43,7 +48,12 @@ internal sealed record Backlog(
             100_000,
             "The estimated number of records that recovery or anti-entropy still has to copy to this node.",
             "Wait before you stop another member. If the number does not fall, check the node's links and free space."
-        ),
+        )
+        {
+            // Even one missing copy matters to an operator who is about to stop another member.
+            NormalAmount = 0,
+            SingularLabel = "record behind",
+        },
         new(
             "expirationLagSeconds",
             "seconds of expiration lag",
@@ -92,9 +102,18 @@ internal sealed record Backlog(
         ),
     ];
 
+    /// <summary>Describes each backlog of a node that exceeds its <see cref="NormalAmount"/>.</summary>
+    public static string[] DescribeSignificant(NodeStatus status) =>
+        [.. All.Where(backlog => backlog.GetAmount(status) > backlog.NormalAmount).Select(backlog => backlog.Describe(status))];
+
     /// <summary>Returns the size of this backlog on a node, or 0 if the user is not permitted to see the counter.</summary>
     public long GetAmount(NodeStatus status) => status.Counters.GetValueOrDefault(Counter);
 
     /// <summary>Formats the size of this backlog on a node, followed by its label.</summary>
-    public string Describe(NodeStatus status) => string.Create(CultureInfo.InvariantCulture, $"{GetAmount(status):N0} {Label}");
+    public string Describe(NodeStatus status)
+    {
+        var amount = GetAmount(status);
+        var label = amount == 1 ? SingularLabel ?? Label : Label;
+        return string.Create(CultureInfo.InvariantCulture, $"{amount:N0} {label}");
+    }
 }

@@ -59,7 +59,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         for (var i = 0; i < _windows.Length; i++)
         {
             _windows[i].Clear();
-            if (i < previous.Count && i < next.Members.Count && next.Members[i] == previous[i])
+            var isSameMember = i < previous.Count && i < next.Members.Count && next.Members[i] == previous[i];
+            if (isSameMember)
                 continue;
             Outbox[i].Clear();
             changed = changed.With(i);
@@ -100,10 +101,15 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     /// <summary>
     /// Returns true if the cell has been silent, or has refused all requests, for longer than a failover takes.
     /// </summary>
-    public bool HasFailed(long nowMs) =>
-        Reachable.IsEmpty
-            ? nowMs - LastQuorumMs > FailedAfterMs
-            : _refusals is var (firstMs, lastMs) && lastMs - firstMs > FailedAfterMs && nowMs - lastMs < FailedAfterMs;
+    public bool HasFailed(long nowMs)
+    {
+        if (Reachable.IsEmpty)
+            return nowMs - LastQuorumMs > FailedAfterMs;
+        if (_refusals is not { } refusals)
+            return false;
+        var isStillRefusing = nowMs - refusals.LastMs < FailedAfterMs;
+        return refusals.LastMs - refusals.FirstMs > FailedAfterMs && isStillRefusing;
+    }
 
     public void OnReply(int from, Reply reply, long nowMs)
     {
@@ -124,7 +130,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         var usable = Responsive - pending.MembersWithoutQuorum;
         if (usable.IsEmpty)
             usable = Reachable - pending.MembersWithoutQuorum;
-        if (self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
+        var canReadLocally = self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0;
+        if (canReadLocally)
             return self;
         var owner = Shards.GetOwner(pending.Shard);
         if (owner >= 0 && usable.Contains(owner))
@@ -141,7 +148,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         const int MaxHops = 3;
         pending.Mode |= RequestMode.AsOwner;
         var owner = Configuration.GetOwner(pending.Shard, ballot, Responsive);
-        if (++pending.Hops > MaxHops || !Responsive.Contains(owner))
+        pending.Hops++;
+        if (pending.Hops > MaxHops || !Responsive.Contains(owner))
         {
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;

@@ -64,8 +64,12 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
     }
 
     /// <summary>Returns a phrase such as " in cell 1" for an error message, or nothing if the cluster has one cell.</summary>
-    public string DescribeCell(string preposition, CellRoute route) =>
-        !HasSeveralCells ? ""
-        : route == home ? $" {preposition} cell {Placement.Cell}"
-        : string.Concat(_others.Where(other => other.Value == route).Select(other => $" {preposition} cell {other.Key}"));
+    public string DescribeCell(string preposition, CellRoute route)
+    {
+        if (!HasSeveralCells)
+            return "";
+        if (route == home)
+            return $" {preposition} cell {Placement.Cell}";
+        return string.Concat(_others.Where(other => other.Value == route).Select(other => $" {preposition} cell {other.Key}"));
+    }
 }

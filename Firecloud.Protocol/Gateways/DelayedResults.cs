@@ -42,8 +42,13 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
         if (Count == 0)
             return;
         _results.RemoveAll(held => held.Request.RetryAtMs <= nowMs).ForEach(Deliver);
-        while (Count > 0 && (_dueMs.Peek() <= nowMs || Count > MaxCount) && _results.TryDequeue(out var next))
+        while (Count > 0)
+        {
+            var isDue = _dueMs.Peek() <= nowMs || Count > MaxCount;
+            if (!isDue || !_results.TryDequeue(out var next))
+                return;
             Deliver(next);
+        }
     }
 
     private void Deliver((PendingRequest Request, Reply Reply) held)

@@ -176,13 +176,15 @@ internal sealed class Gateway
             return;
         if (reply.Status == ReplyStatus.Done)
         {
-            if (route != _home && (pending.Operation.IsGet || pending.Operation.IsBlind))
+            var revealsValueSize = pending.Operation.IsGet || pending.Operation.IsBlind;
+            if (route != _home && revealsValueSize)
                 RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
             OnDone(pending, reply);
             return;
         }
-        if (reply.Attempt != pending.Attempt || from != pending.Target || route != pending.Route)
-            return; // The reply belongs to a superseded attempt.
+        var isForCurrentAttempt = reply.Attempt == pending.Attempt && from == pending.Target && route == pending.Route;
+        if (!isForCurrentAttempt)
+            return;
         switch (reply.Status)
         {
             case ReplyStatus.BallotMismatch:
@@ -257,7 +259,8 @@ internal sealed class Gateway
         route.SetReachable(members, suspected, _nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
-            if (pending.Route == route && pending.Target >= 0 && !route.Responsive.Contains(pending.Target))
+            var isInFlightOnRoute = pending.Route == route && pending.Target >= 0;
+            if (isInFlightOnRoute && !route.Responsive.Contains(pending.Target))
                 StartNextAttempt(pending, excludedMembers: []);
         }
     }
@@ -294,7 +297,7 @@ internal sealed class Gateway
             _queue.Release(pending);
             return;
         }
-        pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
+        pending.Id = pending.RetryOf?.Id ?? NextRequestId();
         pending.Route = Router.Select(pending);
         pending.Attempt = pending.RetryOf is null ? 1 : 2;
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
@@ -315,15 +318,14 @@ internal sealed class Gateway
     private void OnBusy(PendingRequest pending, int from)
     {
         BackOff(pending);
+        pending.BusyRejections++;
         // Back off exponentially, because immediate retries would add to the coordinator's overload.
-        pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
+        pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(pending.BusyRejections, MaxDoublings));
         // Refuse now if the retry would start close to the deadline, because a timeout would leave its outcome unknown.
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
-        if (
-            !pending.MayHaveRun
-            && !pending.WaitsUntilDeadline
-            && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs)
-        )
+        var canRefuse = !pending.MayHaveRun && !pending.WaitsUntilDeadline;
+        var isDeadlineNear = remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs);
+        if (canRefuse && isDeadlineNear)
             Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
     }
 
@@ -338,7 +340,8 @@ internal sealed class Gateway
         // reply belongs to the latest attempt.
         var isLastConflict = reply.Outcome == Outcome.Conflict && reply.Attempt == pending.Attempt;
         var isConditionFailed = reply.Outcome != Outcome.Applied && !isLastConflict;
-        if (isConditionFailed && !pending.Operation.IsRead && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
+        var isFailedWrite = isConditionFailed && !pending.Operation.IsRead;
+        if (isFailedWrite && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
         if (reply.DelayMs == 0 || pending.DeadlineMs - _nowMs < DelayedResults.MinRemainingMs)
         {
@@ -355,7 +358,8 @@ internal sealed class Gateway
     // first-attempt ballot and version floor, which the new cell needs to detect that an earlier attempt was applied.
     private void Send(PendingRequest pending)
     {
-        if (Router.Select(pending) is var route && route != pending.Route)
+        var route = Router.Select(pending);
+        if (route != pending.Route)
             (pending.Route, pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = (route, [], 0, RequestMode.Any);
         Send(pending, route.ChooseCoordinator(pending));
     }
@@ -413,7 +417,8 @@ internal sealed class Gateway
             // The previous attempt cannot execute. Start over as a new request, because a retry would keep an outdated version
             // floor. The new ID keeps late replies from being mistaken for current ones.
             _pending.Remove(pending.Id);
-            _pending.Add(pending.Id = new RequestId(_gatewayId, ++_lastNumber), pending);
+            pending.Id = NextRequestId();
+            _pending.Add(pending.Id, pending);
         }
         else
         {
@@ -427,7 +432,8 @@ internal sealed class Gateway
         if (route.Shards.GetOwner(pending.Shard) == pending.Target)
             route.Shards.ForgetOwner(pending.Shard);
         var others = route.Responsive - excludedMembers;
-        if (excludedMembers.IsEmpty || others.IsEmpty || Router.Select(pending) != route)
+        var canAvoidExcluded = !excludedMembers.IsEmpty && !others.IsEmpty;
+        if (!canAvoidExcluded || Router.Select(pending) != route)
             Send(pending);
         else
             Send(pending, route.Configuration.GetPreferredOwner(pending.Shard, others));
@@ -441,7 +447,9 @@ internal sealed class Gateway
         var (route, quorum) = (pending.Route, pending.Route.Configuration.Votes.Quorum);
         pending.IsQuorumSuspected |= votes >= quorum;
         var canReachQuorum = route.Self >= 0 && route.Configuration.Votes.IsQuorum(route.Reachable);
-        var next = route.Self < 0 || (canReachQuorum && from != route.Self) ? route.ChooseCoordinator(pending) : -1;
+        var isRemoteFailure = canReachQuorum && from != route.Self;
+        var shouldTryAnother = route.Self < 0 || isRemoteFailure;
+        var next = shouldTryAnother ? route.ChooseCoordinator(pending) : -1;
         if (next >= 0)
         {
             Send(pending, next);
@@ -450,7 +458,8 @@ internal sealed class Gateway
         // Keep retrying if the request may have been applied, because its outcome can be determined once the quorum returns. Also
         // keep retrying if the silent members have not been declared unreachable yet, because they may respond soon.
         var isInGracePeriod = _nowMs - route.LastQuorumMs < (long)_limits.QuorumGraceMs * TimeoutMultiplier;
-        if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || isInGracePeriod)
+        var mayRegainQuorum = pending.IsQuorumSuspected || canReachQuorum || isInGracePeriod;
+        if (pending.MayHaveRun || mayRegainQuorum)
         {
             BackOff(pending);
             return;
@@ -503,6 +512,8 @@ internal sealed class Gateway
         Deliver(pending, result.Kind == ResultKind.Unknown ? result with { UnknownWrite = pending.ToUnknownWrite() } : result);
         _queue.StartWaiting(window, _nowMs);
     }
+
+    private RequestId NextRequestId() => new(_gatewayId, ++_lastNumber);
 
     private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;
 }

@@ -49,7 +49,8 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         request.Window = window;
         // Even when the gateway is full, accept requests for cells and principals with a small share of it, up to a hard limit.
         var (scheduler, fullReason) = (window.Scheduler, GetFullReason(HasSmallShare(window) ? 2 : 1));
-        var canStart = (fullReason is null || scheduler.WaitingCount > 0) && scheduler.TryStart(request);
+        var mayTryStart = fullReason is null || scheduler.WaitingCount > 0;
+        var canStart = mayTryStart && scheduler.TryStart(request);
         if (!canStart && fullReason is not null && !MayExceedLimits(request))
         {
             refuse(request, FailureResults.Busy(fullReason));
@@ -122,7 +123,8 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         for (var i = 0; i < _windows.Count; i++)
         {
             var waiting = _windows[i].Scheduler.WaitingCount;
-            if (waiting > 0 && (waiting <= MaxWaitingForSweepPerTick || nowMs >= _windows[i].NextSweepMs))
+            var isSweepDue = waiting <= MaxWaitingForSweepPerTick || nowMs >= _windows[i].NextSweepMs;
+            if (waiting > 0 && isSweepDue)
                 Sweep(_windows[i], nowMs);
         }
     }
@@ -181,15 +183,24 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     }
 
     // Urgent requests may exceed the limits, because they may release the lock for which all other requests are waiting.
-    private bool MayExceedLimits(PendingRequest request) =>
-        (request.IsUrgent || request.Window.Scheduler.HasSmallShare(request.Flow.Principal)) && GetFullReason(2) is null;
+    private bool MayExceedLimits(PendingRequest request)
+    {
+        var hasPriority = request.IsUrgent || request.Window.Scheduler.HasSmallShare(request.Flow.Principal);
+        return hasPriority && GetFullReason(2) is null;
+    }
 
-    private string? GetFullReason(int factor) =>
-        Count / factor >= limits.MaxPending
-            ? $"The gateway has reached its limit of {limits.MaxPending} pending requests "
-                + "(firecloud.advanced.gateway.max-pending)."
-        : _bytes / factor >= limits.MaxPendingBytes
-            ? $"The pending requests use {_bytes} bytes, but the limit is {limits.MaxPendingBytes} "
-                + "(firecloud.advanced.gateway.memory)."
-        : null;
+    private string? GetFullReason(int factor)
+    {
+        if (Count / factor >= limits.MaxPending)
+        {
+            return $"The gateway has reached its limit of {limits.MaxPending} pending requests "
+                + "(firecloud.advanced.gateway.max-pending).";
+        }
+        if (_bytes / factor >= limits.MaxPendingBytes)
+        {
+            return $"The pending requests use {_bytes} bytes, but the limit is {limits.MaxPendingBytes} "
+                + "(firecloud.advanced.gateway.memory).";
+        }
+        return null;
+    }
 }

@@ -37,8 +37,14 @@ internal class MemberCall<TMember>(long hedgeDelayMs, long maxHedgeDelayMs)
     public TMember? TakeNext(IReadOnlyList<TMember> responsive, Func<TMember, bool> isExcluded, long nowMs)
     {
         var next = responsive.Where(member => !isExcluded(member)).MinBy(_asked.LastIndexOf);
-        if (next is null || (nowMs < _nextSendMs && (_asked.Contains(next) || responsive.Any(IsPending))))
+        if (next is null)
             return null;
+        if (nowMs < _nextSendMs)
+        {
+            var isRetryOrHedge = _asked.Contains(next) || responsive.Any(IsPending);
+            if (isRetryOrHedge)
+                return null;
+        }
         _asked.Add(next);
         _pending.Add(next);
         _nextSendMs = nowMs + Math.Min(hedgeDelayMs * _asked.Count, maxHedgeDelayMs);

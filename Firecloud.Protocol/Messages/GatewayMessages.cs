@@ -215,6 +215,13 @@ internal sealed record Reply
     /// </summary>
     public long Number { get; init; }
 
+    /// <inheritdoc cref="OperationResult.OwnerWallMs"/>
+    internal long OwnerWallMs
+    {
+        get => Number;
+        init => Number = value;
+    }
+
     /// <summary>
     /// Gets the expiration time of the value in Unix milliseconds, if the operation returns it. The time is 0 if there is no
     /// value or the value never expires.

@@ -8,11 +8,11 @@
 // If the local cell does not serve every shard in the epoch of a round, the read is passed to CrossCellReader.
 //
 // Pages may be delayed, duplicated or lost.
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 

@@ -149,8 +149,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             return CreateRejection(item, local.Version.Ballot);
         // Store the record if it is newer. If recovery or repair has already copied this version, store it again to mark it as
         // accepted.
-        var shouldStore = local.Version < record.Version || (local.Version == record.Version && local.IsUnaccepted);
-        if (shouldStore)
+        var hasUnacceptedCopy = local.Version == record.Version && local.IsUnaccepted;
+        if (local.Version < record.Version || hasUnacceptedCopy)
         {
             store.Replace(item.Shard, item.Key, local, new StoredRecord(record, IsUnaccepted: false));
             OnAccepted?.Invoke(item.Key, record, local);

@@ -309,7 +309,8 @@ internal sealed class AntiEntropy(
     {
         var shard = key.Shard(configuration.Shards);
         var local = store.GetMetadata(shard, key);
-        if (record.Version <= local.Version || !IsStored(shard) || !CanStoreUnaccepted(local, record.Version, key))
+        var mayStore = record.Version > local.Version && IsStored(shard) && CanStoreUnaccepted(local, record.Version, key);
+        if (!mayStore)
             return false;
         Store(key, local, new StoredRecord(record, IsUnaccepted: true));
         return true;
@@ -333,6 +334,7 @@ internal sealed class AntiEntropy(
         foreach (var remote in sample.Versions)
         {
             var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
+            var hasDiverged = local.Version == remote.Version && local.Digest != remote.Digest;
             if (local.Version < remote.Version)
             {
                 if (CanStoreUnaccepted(local, remote.Version, remote.Key))
@@ -340,7 +342,7 @@ internal sealed class AntiEntropy(
                 else if (!remote.IsTombstone) // The other replica reports its own tombstones for purging.
                     tooOld.Add(remote.Key);
             }
-            else if (local.Version == remote.Version && local.Digest != remote.Digest && !isRecheck)
+            else if (hasDiverged && !isRecheck)
             {
                 DivergenceCount++;
                 LastDivergentKey = remote.Key;
@@ -348,7 +350,8 @@ internal sealed class AntiEntropy(
         }
         var missing = (long)((keysToFetch.Count + tooOld.Count) * _differingLeaves / CountSampledLeaves(sample));
         _missingRecords[sample.From] = missing;
-        if (Pass is null && missing >= MinRecordsForPass && _nowMs >= _nextPassMs && HasQuorum)
+        var shouldStartPass = Pass is null && missing >= MinRecordsForPass && _nowMs >= _nextPassMs && HasQuorum;
+        if (shouldStartPass)
         {
             // Check again after a delay before starting a repair pass, because the missing records may still be in flight.
             if (!isRecheck)
@@ -366,9 +369,12 @@ internal sealed class AntiEntropy(
         if (TooOldKeys.Count == 0) // A non-empty queue may already contain these keys.
             tooOld.ForEach(key => TooOldKeys.Enqueue((key, 0)));
         if (keysToFetch.Count > 0)
+        {
             Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
-        else
-            FinishComparison(tooOld.Count > 0 && missing > tooOld.Count && HasQuorum ? limits.BusyPauseMs : limits.PauseMs);
+            return;
+        }
+        var hasMoreToReport = tooOld.Count > 0 && missing > tooOld.Count;
+        FinishComparison(hasMoreToReport && HasQuorum ? limits.BusyPauseMs : limits.PauseMs);
     }
 
     private int CountSampledLeaves(VersionsResponse sample)
@@ -421,7 +427,8 @@ internal sealed class AntiEntropy(
     {
         if (member < 0)
             return;
-        _currentPeer = _previousPeer = member;
+        _previousPeer = member;
+        _currentPeer = member;
         _comparisonStartedMs = _nowMs;
         _nonce = (ulong)random.NextInt64();
         var hashes = new ulong[configuration.Shards];

@@ -54,7 +54,15 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     private long _nowMs;
     private long _lastPolledMs = -FullRetentionAfterPollMs;
 
-    private ulong LogId => field != 0 ? field : field = (ulong)random.NextInt64(1, long.MaxValue);
+    private ulong LogId
+    {
+        get
+        {
+            if (field == 0)
+                field = (ulong)random.NextInt64(1, long.MaxValue);
+            return field;
+        }
+    }
 
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
     public bool HasDueResponses { get; private set; }
@@ -76,9 +84,11 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         var isLockFromOtherCell = record.Lock?.Version.Ballot.Epoch < arrivalEpoch;
         // A record from before the move is still a change if it replaces a different value. It can be the tombstone of an expired
         // value, or an incomplete write from the source cell that is newer than the value copied earlier.
-        var replacesValue = before.HasValue && (record.Value is null || record.Modified != before.Modified);
+        var hasOtherValue = record.Value is null || record.Modified != before.Modified;
+        var replacesValue = before.HasValue && hasOtherValue;
         var isCopyFromOtherCell = record.Modified.Ballot.Epoch < arrivalEpoch && !before.IsLocked && !replacesValue;
-        if (!isLockFromOtherCell && (isCopyFromOtherCell || KeepsState(record, before)))
+        var isUnchanged = isCopyFromOtherCell || KeepsState(record, before);
+        if (isUnchanged && !isLockFromOtherCell)
             return;
         _changes.Add(new Change(key, record.Version));
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
@@ -134,21 +144,23 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     // Returns true if a record leaves the key's value unchanged at this replica, for example by only locking or unlocking the
     // key. Returns false if the previous record was an unaccepted copy from an earlier ballot, because watchers may not have seen
     // that copy, which takes effect only when it is rewritten.
-    private static bool KeepsState(Record record, in RecordMetadata before) =>
-        (!before.IsUnaccepted || before.Version.Ballot == record.Version.Ballot)
-        && (
-            record.Value is null
-                ? !before.HasValue && !MayHaveSkippedWrite(record, before)
-                : before.HasValue && before.Modified == record.Modified
-        );
+    private static bool KeepsState(Record record, in RecordMetadata before)
+    {
+        if (before.IsUnaccepted && before.Version.Ballot != record.Version.Ballot)
+            return false;
+        if (record.Value is null)
+            return !before.HasValue && !MayHaveSkippedWrite(record, before);
+        return before.HasValue && before.Modified == record.Modified;
+    }
 
     // Returns true if this replica may have missed a put before this delete. Committing the delete also commits that put, so a
     // watcher may have read a value that no replica ever stored, and must be notified of its deletion.
     private static bool MayHaveSkippedWrite(Record record, in RecordMetadata before)
     {
         var stored = before.Version;
-        return record.Modified > stored
-            && (before.IsLocked || record.RecentRequests.Any(entry => entry.Version > stored && entry.Version < record.Version));
+        if (record.Modified <= stored)
+            return false;
+        return before.IsLocked || record.RecentRequests.Any(entry => entry.Version > stored && entry.Version < record.Version);
     }
 
     private bool IsDue(ChangesRequest request) =>

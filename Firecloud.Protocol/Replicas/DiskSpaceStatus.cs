@@ -31,7 +31,9 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
         {
             var writesValue =
                 item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null;
-            return item.Operation == ReplicaOperation.Read || !(isExhausted || (othersFormQuorum && writesValue));
+            var isLeftToOthers = othersFormQuorum && writesValue;
+            var mayWrite = !isExhausted && !isLeftToOthers;
+            return item.Operation == ReplicaOperation.Read || mayWrite;
         }
     }
 }

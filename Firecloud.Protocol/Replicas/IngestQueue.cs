@@ -70,7 +70,8 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
             && ingest.Records.All(item => IsImported(item.Key.Shard(configuration.Shards), source.Id));
 
         bool IsImported(int shard, int from) =>
-            rules.Moves.AcceptsIngest(placement, shard, ingest.MoveEpoch)
-            && !(placement.Map.Shards[shard].Source is { } previous && previous.Cell != from);
+            rules.Moves.AcceptsIngest(placement, shard, ingest.MoveEpoch) && !HasOtherSource(shard, from);
+
+        bool HasOtherSource(int shard, int from) => placement.Map.Shards[shard].Source is { } previous && previous.Cell != from;
     }
 }

@@ -21,7 +21,8 @@ internal sealed class RangePageQueue(Action<RangePageRequest> serve) : IBulkTask
 
     public void Add(RangePageRequest request)
     {
-        if (_requests.FindIndex(other => IsOfSameReader(other) && other.Nonce == request.Nonce) is >= 0 and var index)
+        var index = _requests.FindIndex(other => IsOfSameReader(other) && other.Nonce == request.Nonce);
+        if (index >= 0)
         {
             _requests[index] = request;
             return;

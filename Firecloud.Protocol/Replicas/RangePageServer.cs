@@ -173,14 +173,13 @@ internal static class RangePageServer
     {
         var record = stored.Record;
         var hasMoved = rules.Moves.IsUndecidedInPage(configuration.GetRole(key.Shard(configuration.Shards)), record);
+        // The value of a locked or moved record may be outdated. The flag makes the reader fetch the key separately.
+        var isUndecided = stored.IsUnaccepted || hasMoved || rules.Transactions.IsUndecidedInPage(record);
         return new PageEntry(
             key,
             record.Version,
             record.Modified,
-            // The value of a locked or moved record may be outdated. The flag makes the reader fetch the key separately.
-            stored.IsUnaccepted
-                || hasMoved
-                || rules.Transactions.IsUndecidedInPage(record),
+            isUndecided,
             record.IsTombstone,
             record.ExpiresAt,
             withValue ? record.Value : null

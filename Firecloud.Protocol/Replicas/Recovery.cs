@@ -145,7 +145,8 @@ internal sealed class Recovery : IBulkTask
 
     public void OnResponse(IncarnationResponse response)
     {
-        if (response.Nonce != _nonce || Incarnation > 0 || response.From == _self)
+        var isAwaited = response.Nonce == _nonce && Incarnation <= 0 && response.From != _self;
+        if (!isAwaited)
             return;
         ObserveCrashVector(response.From, response.CrashVector);
         _incarnationResponses[response.From] = response.CrashVector;
@@ -161,7 +162,8 @@ internal sealed class Recovery : IBulkTask
 
     public void OnIncarnationRegistered(RegisterIncarnationAck ack)
     {
-        if (ack.Nonce != _nonce || IsDone || Incarnation == 0 || ack.From == _self || ack.Promised.Count != _configuration.Shards)
+        var isAwaited = ack.Nonce == _nonce && AcceptsStateFrom(ack.From);
+        if (!isAwaited || ack.Promised.Count != _configuration.Shards)
             return;
         ObserveCrashVector(ack.From, ack.CrashVector);
         if (ack.CrashVector[_self] >= Incarnation && !IsOutdated(ack.From, ack.CrashVector[ack.From]))
@@ -180,7 +182,7 @@ internal sealed class Recovery : IBulkTask
 
     public void OnPage(RangePage page)
     {
-        if (IsDone || Incarnation == 0 || page.From == _self)
+        if (!AcceptsStateFrom(page.From))
             return;
         // Merging the crash vector is safe even if the page is stale, because incarnation numbers only increase.
         ObserveCrashVector(page.From, page.CrashVector);
@@ -255,6 +257,8 @@ internal sealed class Recovery : IBulkTask
                 + remedy;
     }
 
+    private bool AcceptsStateFrom(int member) => !IsDone && Incarnation != 0 && member != _self;
+
     private void RegisterNewIncarnation()
     {
         Incarnation = CrashVector.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
@@ -275,7 +279,10 @@ internal sealed class Recovery : IBulkTask
         var (mustRestart, isSuperseded) = (false, Incarnation > 0 && _knownCrashVector[_self] > Incarnation);
         for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
-            if (_sourceIncarnations[i] is not { } incarnation || !(isSuperseded || IsOutdated(i, incarnation)))
+            if (_sourceIncarnations[i] is not { } incarnation)
+                continue;
+            var isStillValid = !isSuperseded && !IsOutdated(i, incarnation);
+            if (isStillValid)
                 continue;
             _sourceIncarnations[i] = null;
             _watermarkSenders = _watermarkSenders.Without(i);
@@ -322,18 +329,26 @@ internal sealed class Recovery : IBulkTask
     private void Advance()
     {
         // A member that returns during a forced recovery keeps its store, so the records that were skipped must be read too.
-        if ((Stream.OmittedMembers & Sources & RespondingMembers) is { IsEmpty: false } returned)
+        var returned = Stream.OmittedMembers & Sources & RespondingMembers;
+        if (!returned.IsEmpty)
             (_join, _abandoned, _watermarkSenders, RecordsCopied) = (CreateJoin(), _abandoned - returned, [], 0);
         Stream.OnTick(_nowMs, Sources & RespondingMembers);
         if (_join.IsDone && AreSourcesSufficient(_watermarkSenders))
             Finish();
     }
 
-    // Returns true if the members form a quorum. A forced recovery can instead use all responding members, but still waits for
-    // any that stalled while sending records, because the operator expected their data to be recovered.
     private bool AreSourcesSufficient(MemberSet members) =>
-        _rules.Quorums.IsQuorum(_configuration.Votes, members)
-        || (IsForced && CanServeWith(members) && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
+        _rules.Quorums.IsQuorum(_configuration.Votes, members) || CompletesForcedRecovery(members);
+
+    // A forced recovery can use all responding members instead of a quorum. It still waits for any member that stalled while
+    // sending records, because the operator expected that member's data to be recovered.
+    private bool CompletesForcedRecovery(MemberSet members)
+    {
+        if (!IsForced || !CanServeWith(members))
+            return false;
+        var expected = RespondingMembers | (_pageSenders - _abandoned);
+        return (expected - members).IsEmpty;
+    }
 
     // A forced recovery invalidates the stores of all other members, so those must not be able to form a quorum of their own.
     // Without a source, it would replace the last copies of the data with an empty cluster.

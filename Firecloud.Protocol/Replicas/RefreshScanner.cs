@@ -71,7 +71,9 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds. It only selects candidates.</param>
     public void OnTick(Configuration configuration, MemberSet usable, long nowMs, long wallMs)
     {
-        if (configuration.Epoch != _configuration?.Epoch || usable != _usable || wallMs < _wallMs - GraceMs)
+        var mayHaveNewOwners = configuration.Epoch != _configuration?.Epoch || usable != _usable;
+        var hasClockGoneBack = wallMs < _wallMs - GraceMs;
+        if (mayHaveNewOwners || hasClockGoneBack)
             Restart(configuration, usable);
         (_nowMs, _wallMs) = (nowMs, wallMs);
         foreach (var scan in _scans)
@@ -117,7 +119,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     private void SendBatch(Scan scan)
     {
         var keys = scan.Kind == RefreshScan.TooOld ? TakeTooOld(scan) : ReadBatch(scan);
-        (scan.Id, scan.Awaited, scan.MayContinue) = (++_lastId, MemberSet.Empty, false);
+        _lastId++;
+        (scan.Id, scan.Awaited, scan.MayContinue) = (_lastId, MemberSet.Empty, false);
         scan.NextMs = _nowMs + ResponseTimeoutMs;
         foreach (var owned in keys.GroupBy(GetOwner))
             Send(owned.Key, [.. owned]);
@@ -192,7 +195,13 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
 
     private IEnumerable<(long At, Key Key, bool IsReported)> ReadDue(Scan scan)
     {
-        if ((scan.Kind == RefreshScan.NewlyDue && !_ownsShards) || (scan.Kind == RefreshScan.Sealed && !_hasSealedShards))
+        var hasShardsToScan = scan.Kind switch
+        {
+            RefreshScan.NewlyDue => _ownsShards,
+            RefreshScan.Sealed => _hasSealedShards,
+            _ => true,
+        };
+        if (!hasShardsToScan)
             yield break;
         var untilMs = _wallMs - GraceMs;
         // The StillDue scan stays behind the NewlyDue scan, so that the two do not report the same backlog.
@@ -210,8 +219,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         var (shard, isOwn) = (key.Shard(_configuration.Shards), GetOwner(key) == self);
         if (scan == RefreshScan.Sealed)
             return isOwn && _configuration.GetRole(shard) == ShardRole.Exporting;
-        return _configuration.Placement.Serves(key, shard)
-            && (isOwn || (scan == RefreshScan.StillDue && dueAt <= _wallMs - limits.RemoteReportDelayMs));
+        if (!_configuration.Placement.Serves(key, shard))
+            return false;
+        var isLongOverdue = scan == RefreshScan.StillDue && dueAt <= _wallMs - limits.RemoteReportDelayMs;
+        return isOwn || isLongOverdue;
     }
 
     private IEnumerable<(long At, Key Key, bool IsReported)> ReadTombstones(Scan scan)

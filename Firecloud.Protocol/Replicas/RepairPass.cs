@@ -48,7 +48,8 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
         foreach (var (remote, local) in pairs)
         {
             var order = remote.Record.Version.CompareTo(local.Record.Version);
-            if (order < 0 || (order == 0 && !local.IsUnaccepted))
+            var isAlreadyAccepted = order == 0 && !local.IsUnaccepted;
+            if (order < 0 || isAlreadyAccepted)
                 continue;
             var wasPurged = join.Round <= _lastRoundWithForgottenPurge || purged.Contains(remote.Key);
             var isDecided = remote.IsDecided && !remote.Record.IsTombstone && rules.Purging.MayStoreDecided(wasPurged);

@@ -1,7 +1,9 @@
-// Combines the parts of a replica: the acceptor, recovery after a loss of state, anti-entropy for missed writes, and the
-// pages that other members read. The class decides which requests are served, which writes a full disk still accepts, when the
-// store is complete, and which responses must wait for a sync. It is hosted by ReplicaActor in production and by SimReplica in
-// the simulator.
+// The replica's side of a quorum call. OnRequest passes a coordinator's operations to the acceptor and queues the responses.
+// Flush returns them and requests a sync, whose completion the host reports to OnSynced. The class is hosted by ReplicaActor in
+// production and by SimReplica in the simulator.
+//
+// The class also decides when the replica may vote, and dispatches the messages of recovery, anti-entropy and range reads.
+// BulkScheduler runs their long work in steps between the requests.
 //
 // Inputs are processed in arrival order. When HasOutput is true, the host calls Flush once per batch of inputs, so that the
 // responses are combined into one message per coordinator. Only one sync runs at a time, and writes that arrive during a sync are
@@ -18,12 +20,6 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
-    // The maximum number of bulk work steps between disk syncs, which bounds the memory used by unsynced changes.
-    private const int MaxBulkStepsPerSync = 4;
-
-    // Recovery and repair pages take priority, because they restore fault tolerance. The limit leaves time for backups.
-    private const int MaxConsecutiveRepairPages = 3;
-
     private readonly int _self;
     private Member _member; // The member that this replica represents, even if it has since been removed.
     private readonly IRecordStore _store;
@@ -32,19 +28,16 @@ internal sealed class Replica
     private readonly Rules _rules;
     private readonly RefreshScanner _refreshScanner;
     private readonly ChangeLog _changeLog;
+    private readonly BulkScheduler _bulk;
     private readonly ReplicaOutput _output = new();
 
     // The following fields belong to one epoch and are recreated when the epoch changes.
     private Configuration _configuration;
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
-    private RangePageQueue _bulkPageQueue = null!;
-    private RangePageQueue _repairPageQueue = null!; // The requests of recoveries and repair passes.
     private RangePageQueue _pageQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
-    private IngestQueue _ingests = null!;
-    private ShardEraser? _eraser; // Null if the cluster has one cell or the store is incomplete.
 
     private ReplicaView _view = ReplicaView.None;
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
@@ -54,10 +47,6 @@ internal sealed class Replica
     // node's address means that the node was removed, not that it restarted at a new address.
     private bool _hasVoted;
     private bool _isSyncing;
-    private bool _hasRunBulkStep; // True if a step of bulk work has run since the latest sync started.
-    private int _bulkStepsDuringSync;
-    private int _nextBulkTask;
-    private int _consecutiveRepairPages;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -82,6 +71,7 @@ internal sealed class Replica
         (_configuration, _self, _store) = (configuration, self, store);
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
         Pacer = new Pacer(limits.NowMicros);
+        _bulk = new BulkScheduler(this, Pacer);
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
@@ -101,7 +91,7 @@ internal sealed class Replica
         && _store.Identity.IsComplete
         && _rules.Reconfiguration.IsStoreOf(_store.Identity.JoinedInEpoch, SlotOccupant)
         && IsMember
-        && _eraser is not { BlocksVoting: true };
+        && _bulk.Eraser is not { BlocksVoting: true };
 
     /// <summary>
     /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
@@ -113,11 +103,10 @@ internal sealed class Replica
     public uint Epoch => _configuration.Epoch;
 
     /// <summary>Gets a value indicating whether the replica needs frequent ticks, for bulk work or a snapshot pause.</summary>
-    public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || FindBulkTask(out _) is not null;
+    public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || _bulk.HasWork;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
-    public bool HasDueBulkStep =>
-        FindBulkTask(out _) is not null && _bulkStepsDuringSync < MaxBulkStepsPerSync && Pacer.DelayMicros == 0;
+    public bool HasDueBulkStep => _bulk.HasDueStep;
 
     /// <summary>Gets the throttle for this replica's bulk work, such as recovery and repair.</summary>
     public Pacer Pacer { get; }
@@ -129,7 +118,7 @@ internal sealed class Replica
     public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
 
     /// <inheritdoc cref="ShardEraser.RecordsToErase"/>
-    public long RecordsToErase => _eraser is { HasWork: true } ? _eraser.RecordsToErase : 0;
+    public long RecordsToErase => _bulk.Eraser is { HasWork: true } eraser ? eraser.RecordsToErase : 0;
 
     /// <summary>Gets the recovery in progress, or null if the replica is not recovering.</summary>
     public Recovery? Recovery { get; private set; }
@@ -138,19 +127,20 @@ internal sealed class Replica
     public AntiEntropy AntiEntropy => _antiEntropy;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
-    public bool HasOutput =>
-        !Snapshots.IsPaused && (!_immediate.IsEmpty || _pageQueue.HasWork || (!_isSyncing && MustSync) || HasDueBulkStep);
+    public bool HasOutput => !Snapshots.IsPaused && HasWorkToFlush;
 
-    private bool MustSync =>
-        !_afterSync.IsEmpty
-        || HasUnsyncedBulkChanges
-        || _pendingConfiguration is not null
-        || (_changeLog.HasDueResponses && CanVote);
+    private bool HasWorkToFlush => !_immediate.IsEmpty || _pageQueue.HasWork || MustStartSync || HasDueBulkStep;
+
+    private bool MustStartSync => !_isSyncing && MustSync;
+
+    private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedBulkChanges || _pendingConfiguration is not null || HasDueChanges;
+
+    private bool HasDueChanges => _changeLog.HasDueResponses && CanVote;
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
     // Bulk changes need a sync although no response waits for them, because they could otherwise exhaust the memory.
-    private bool HasUnsyncedBulkChanges => _hasRunBulkStep && _store.IsDirty;
+    private bool HasUnsyncedBulkChanges => _bulk.MayHaveWritten && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
@@ -161,11 +151,66 @@ internal sealed class Replica
             return;
         Pacer.OnClientRequest();
         if (DiskSpace.IsFull)
-            request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull));
+        {
+            var othersWithSpace = _view.Usable.Without(_self) - _view.DiskFull;
+            request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(othersWithSpace));
+        }
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
         ExecuteAndRespond(afterSync, _afterSync);
+    }
+
+    private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
+    {
+        if (request is null)
+            return;
+        var response = _acceptor.Handle(request);
+        if (response is { Items.Count: > 0 })
+            outbox.Add(request.From, response);
+    }
+
+    /// <summary>Returns the messages produced since the last call, and whether the store must be synced.</summary>
+    /// <param name="mayRunBulkStep">False if the caller's thread must not be used for a step of bulk work.</param>
+    /// <returns>The output, which is the same reused instance on every call.</returns>
+    public ReplicaOutput Flush(bool mayRunBulkStep = true)
+    {
+        _output.Immediate.Clear();
+        _output.AfterSync.Clear();
+        _output.MustSync = false;
+        if (Snapshots.IsPaused)
+            return _output;
+        if (_pageQueue.HasWork)
+            _pageQueue.Step();
+        if (mayRunBulkStep && _bulk.HasDueStep)
+        {
+            var couldVote = CanVote;
+            _bulk.RunStep(_isSyncing);
+            OnBulkStepCompleted(couldVote);
+        }
+        _immediate.MoveTo(_output.Immediate);
+        _output.MustSync = MustStartSync;
+        if (!_output.MustSync)
+            return _output;
+        _isSyncing = true;
+        _bulk.OnSyncStarted();
+        (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
+        if (HasDueChanges)
+            _changeLog.SendDueResponses(_afterSync, Epoch);
+        _afterSync.MoveTo(_output.AfterSync);
+        return _output;
+    }
+
+    /// <summary>
+    /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
+    /// </summary>
+    public void OnSynced()
+    {
+        _isSyncing = false;
+        _bulk.OnSynced();
+        if (_syncingConfiguration is { } record)
+            InstallConfiguration(record);
+        _syncingConfiguration = null;
     }
 
     /// <summary>Handles a message from another member's coordinator or replica.</summary>
@@ -241,18 +286,15 @@ internal sealed class Replica
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
     /// <inheritdoc cref="IngestQueue.Add"/>
-    public void OnIngest(Ingest ingest, Member sender) => _ingests.Add(ingest, sender);
+    public void OnIngest(Ingest ingest, Member sender) => _bulk.Ingests.Add(ingest, sender);
 
     /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
     public void OnRangePageRequest(RangePageRequest request)
     {
-        var queue = request.Reader switch
-        {
-            PageReader.Client => _pageQueue,
-            PageReader.Replica => _repairPageQueue,
-            _ => _bulkPageQueue,
-        };
-        queue.Add(request);
+        if (request.Reader == PageReader.Client)
+            _pageQueue.Add(request);
+        else
+            _bulk.AddPageRequest(request);
     }
 
     /// <summary>
@@ -285,12 +327,13 @@ internal sealed class Replica
             _afterSync.Add(receiver, request.From, page);
             return;
         }
-        if (_eraser is { HasWork: true })
+        if (_bulk.Eraser is { HasWork: true })
             page = page with { IsErasing = true };
+        var hasUnsyncedChanges = _store.IsDirty || _isSyncing;
         var mustWait =
-            (_store.IsDirty || _isSyncing)
-            && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
-        (mustWait ? _afterSync : _immediate).Add(ReplicaReceiver.RangeReader, request.From, page);
+            hasUnsyncedChanges && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
+        var outbox = mustWait ? _afterSync : _immediate;
+        outbox.Add(ReplicaReceiver.RangeReader, request.From, page);
     }
 
     /// <summary>
@@ -305,8 +348,11 @@ internal sealed class Replica
         // it.
         var isIncluded = record.Configuration.IsInSlot(_member, _self);
         var members = record.Configuration.Members;
-        var hasMoved = !IsMember || (!_hasVoted && _self < members.Count && members[_self].HasSameStore(_member));
-        if ((_store.Identity is { IsComplete: false, IsRecovering: false } || hasMoved) && !isIncluded)
+        var hasStoreInSlot = _self < members.Count && members[_self].HasSameStore(_member);
+        var mayHaveNewAddress = !_hasVoted && hasStoreInSlot;
+        var isNewNode = _store.Identity is { IsComplete: false, IsRecovering: false };
+        var mustBeIncluded = isNewNode || !IsMember || mayHaveNewAddress;
+        if (mustBeIncluded && !isIncluded)
             return;
         _store.Configuration = record;
         _pendingConfiguration = record;
@@ -334,7 +380,8 @@ internal sealed class Replica
         }
         // Start a recovery only if the store still lacks data. The reported node state lags, and may be Recovering after the
         // recovery has finished.
-        if (view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete)
+        var mustStartRecovery = view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete;
+        if (mustStartRecovery)
         {
             _store.Identity = _store.Identity with { IsRecovering = true };
             StartRecovery();
@@ -366,43 +413,6 @@ internal sealed class Replica
     {
         Recovery?.Force();
         CollectOutput();
-    }
-
-    /// <summary>Returns the messages produced since the last call, and whether the store must be synced.</summary>
-    /// <param name="mayRunBulkStep">False if the caller's thread must not be used for a step of bulk work.</param>
-    /// <returns>The output, which is the same reused instance on every call.</returns>
-    public ReplicaOutput Flush(bool mayRunBulkStep = true)
-    {
-        _output.Immediate.Clear();
-        _output.AfterSync.Clear();
-        _output.MustSync = false;
-        if (Snapshots.IsPaused)
-            return _output;
-        if (_pageQueue.HasWork)
-            _pageQueue.Step();
-        if (mayRunBulkStep && HasDueBulkStep)
-            RunBulkStep();
-        _immediate.MoveTo(_output.Immediate);
-        _output.MustSync = !_isSyncing && MustSync;
-        if (!_output.MustSync)
-            return _output;
-        (_isSyncing, _hasRunBulkStep) = (true, false);
-        (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
-        if (_changeLog.HasDueResponses && CanVote)
-            _changeLog.SendDueResponses(_afterSync, Epoch);
-        _afterSync.MoveTo(_output.AfterSync);
-        return _output;
-    }
-
-    /// <summary>
-    /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
-    /// </summary>
-    public void OnSynced()
-    {
-        (_isSyncing, _bulkStepsDuringSync) = (false, 0);
-        if (_syncingConfiguration is { } record)
-            InstallConfiguration(record);
-        _syncingConfiguration = null;
     }
 
     // An epoch change discards all work of the previous epoch, including unsent responses, anti-entropy and recovery progress.
@@ -452,10 +462,10 @@ internal sealed class Replica
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
-        (_pageQueue, _repairPageQueue, _bulkPageQueue) = (new(ServeRangePage), new(ServeRangePage), new(ServeRangePage));
+        _pageQueue = new RangePageQueue(ServeRangePage);
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
-        _ingests = new IngestQueue(_store, configuration, _self, _afterSync, _rules);
+        _bulk.StartEpoch(ServeRangePage, new IngestQueue(_store, configuration, _self, _afterSync, _rules));
         StartErasing();
     }
 
@@ -464,8 +474,8 @@ internal sealed class Replica
     private void StartErasing()
     {
         var cell = _configuration.Placement;
-        _eraser = _store.Identity.IsComplete && cell.HasOtherCells ? new(_store, cell, _rules) : null;
-        _hasRunBulkStep |= _eraser is not null; // Ensure a sync, because the eraser may have raised purge watermarks.
+        var mayHaveMovedShards = _store.Identity.IsComplete && cell.HasOtherCells;
+        _bulk.SetEraser(mayHaveMovedShards ? new ShardEraser(_store, cell, _rules) : null);
     }
 
     private void StartRecovery()
@@ -477,53 +487,15 @@ internal sealed class Replica
         Recovery.Start(_nowMs);
     }
 
-    // Returns the bulk task whose turn it is, or null if no task has work.
-    private IBulkTask? FindBulkTask(out int nextTurn)
+    // A step can complete a recovery, or the erasure that has kept the replica from voting.
+    private void OnBulkStepCompleted(bool couldVote)
     {
-        nextTurn = _nextBulkTask;
-        if (_repairPageQueue.HasWork && _consecutiveRepairPages < MaxConsecutiveRepairPages)
-            return _repairPageQueue;
-        var canStore = !DiskSpace.IsFull;
-        ReadOnlySpan<IBulkTask?> tasks =
-        [
-            _bulkPageQueue,
-            Snapshots,
-            canStore ? Recovery : null,
-            canStore ? _antiEntropy : null,
-            _ingests.HasWork && canStore && CanVote ? _ingests : null,
-            DiskSpace.IsExhausted ? null : _eraser,
-        ];
-        for (var i = 0; i < tasks.Length; i++)
-        {
-            var task = tasks[nextTurn];
-            nextTurn = (nextTurn + 1) % tasks.Length;
-            if (task is { HasWork: true })
-                return task;
-        }
-        return _repairPageQueue.HasWork ? _repairPageQueue : null;
-    }
-
-    private void RunBulkStep()
-    {
-        var task = FindBulkTask(out var nextTurn)!;
-        var couldVote = CanVote;
-        using (Pacer.Measure())
-            task.Step();
-        (_nextBulkTask, _hasRunBulkStep) = (nextTurn, true);
-        _consecutiveRepairPages = task == _repairPageQueue ? _consecutiveRepairPages + 1 : 0;
-        _bulkStepsDuringSync += _isSyncing ? 1 : 0;
         if (!couldVote && CanVote)
         {
             SendPromisesToCoordinator();
             SetView(_view, _nowMs);
         }
         CollectOutput();
-    }
-
-    private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
-    {
-        if (request is not null && _acceptor.Handle(request) is { Items.Count: > 0 } response)
-            outbox.Add(request.From, response);
     }
 
     // Records in the store's metadata that no data is missing. The notification is sent only after that change is synced to disk.

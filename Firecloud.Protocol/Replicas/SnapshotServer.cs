@@ -82,7 +82,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             if (stored.Record.Exists)
                 records.Add(new KeyedRecord(key, stored));
             bytes += key.Length + stored.Record.SizeInBytes;
-            if (++count < RangePageServer.MaxEntries && bytes < maxPageBytes)
+            count++;
+            if (count < RangePageServer.MaxEntries && bytes < maxPageBytes)
                 continue;
             last = key;
             break;

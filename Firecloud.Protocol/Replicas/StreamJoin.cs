@@ -43,18 +43,27 @@ internal sealed class StreamJoin(RecordStream stream, IRecordStore store, Stream
         var pairs = new List<(StreamedRecord, StoredRecord)>(remote.Count);
         foreach (var (key, local) in store.GetRange(run.Interval, isReverse: false, int.MaxValue))
         {
-            while (next < remote.Count && Key.ByBytes.Compare(remote[next].Key, key) < 0)
-                pairs.Add((remote[next++], StoredRecord.None));
-            pairs.Add((next < remote.Count && remote[next].Key == key ? remote[next++] : new(key, Record.None, false), local));
+            for (; next < remote.Count && Key.ByBytes.Compare(remote[next].Key, key) < 0; next++)
+                pairs.Add((remote[next], StoredRecord.None));
+            if (next < remote.Count && remote[next].Key == key)
+            {
+                pairs.Add((remote[next], local));
+                next++;
+            }
+            else
+            {
+                pairs.Add((new StreamedRecord(key, Record.None, false), local));
+            }
             localBytes += key.Length + local.Record.SizeInBytes;
-            if (++localRecords <= limits.PageRecords && localBytes < MaxLocalBytesPerStep)
+            localRecords++;
+            if (localRecords <= limits.PageRecords && localBytes < MaxLocalBytesPerStep)
                 continue;
             if (run.Interval.After(key.Span, isReverse: false) is { } rest)
                 _unfinished = run with { Interval = rest, Records = remote[next..] };
             return pairs;
         }
-        while (next < remote.Count)
-            pairs.Add((remote[next++], StoredRecord.None));
+        for (; next < remote.Count; next++)
+            pairs.Add((remote[next], StoredRecord.None));
         return pairs;
     }
 }

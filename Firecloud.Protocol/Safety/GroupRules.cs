@@ -16,7 +16,7 @@ internal class GroupRules
     public virtual bool IsGuessRight(in OperationResult guess, in OperationResult read) =>
         guess.Version == read.Version
         && (guess.Chosen.IsNone || read.LastDeletion <= guess.Chosen)
-        && Math.Abs(guess.Number - read.Number) <= MaxGuessAgeMs;
+        && Math.Abs(guess.OwnerWallMs - read.OwnerWallMs) <= MaxGuessAgeMs;
 
     /// <summary>
     /// Returns true if a watched key has changed. Mutation tests cover this rule with the mutants WatchIgnoresGroup and

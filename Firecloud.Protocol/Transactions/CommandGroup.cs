@@ -83,12 +83,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         while (TakeBatch())
         {
             var keys = Workspace.GetKeys(_batch.Exists(entry => entry.Command.MayUseAnyKey));
-            if (
-                keys is [var only]
-                && !_batch.Exists(entry =>
-                    entry.Command is { Publishes: true } or { NeedsLock: true } or { UndeclaredKeys: not null }
-                )
-            )
+            if (keys is [var only] && !_batch.Exists(entry => NeedsTransaction(entry.Command)))
             {
                 foreach (var phase in RunOnOneKey(only))
                     yield return phase;
@@ -105,6 +100,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 SetResults(result);
         }
     }
+
+    private static bool NeedsTransaction(GroupCommand command) =>
+        command is { Publishes: true } or { NeedsLock: true } or { UndeclaredKeys: not null };
 
     // Completes the pipelines that cannot continue, and selects the commands of the next transaction.
     private bool TakeBatch()
@@ -125,12 +123,17 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 freeBytes -= command.Bytes;
                 var fits =
                     _batch.Count < _maxCommands && freeBytes >= 0 && Workspace.KeyCount + command.Keys.Count <= MaxCommands;
-                if ((!fits && _batch.Count > 0) || (command.Result is null && !Workspace.TryDeclare(command)))
+                if (!fits && _batch.Count > 0)
+                    return true;
+                var mustWait = command.Result is null && !Workspace.TryDeclare(command);
+                if (mustWait)
                     return true;
                 _batch.Add((pipeline, command));
             }
         }
-        return _batch.Count > 0 || TakeBatch(); // The pipelines may have been canceled in the meantime.
+        if (_batch.Count > 0)
+            return true;
+        return TakeBatch(); // The pipelines may have been canceled in the meantime.
     }
 
     private bool TryComplete(Pipeline pipeline)
@@ -162,12 +165,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             {
                 var read = new Phase([(key.Key, TransactionStep.WaitingPeek)], timeoutMs) { Filter = Workspace.Filter };
                 yield return read;
-                (state, wallOffsetMs) = (read.Results[0], read.Results[0].Number - context.NowMs);
+                (state, wallOffsetMs) = (read.Results[0], read.Results[0].OwnerWallMs - context.NowMs);
             }
             else
             {
                 // Estimate the shard owner's wall-clock time, because a failed compare-and-set does not return it.
-                state = state with { Number = context.NowMs + wallOffsetMs };
+                state = state with { OwnerWallMs = context.NowMs + wallOffsetMs };
             }
             _result = state.Kind == ResultKind.Done ? Workspace.ReadFailure : state;
             if (_result is not null)
@@ -175,10 +178,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             key.Reset(state);
             foreach (var phase in Evaluate([key]))
                 yield return phase;
+            if (_mustRunAlone)
+                yield break;
             // Fall back to a transaction if an absent key is watched, or is created and deleted again. Such a key has no version,
             // so a compare-and-set can neither detect nor record that it briefly existed.
             var staysAbsent = key.Changes is { HasChanges: true, StaysAbsent: true };
-            if (_mustRunAlone || Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any())
+            var needsTransaction = Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any();
+            if (needsTransaction)
                 yield break;
             if (Workspace.NeedsLock)
                 yield break;
@@ -210,12 +216,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             MayLockReads = first.MayLock,
         };
         var (phases, evaluations, guessingAttempt) = (transaction.Run().GetEnumerator(), 0, 0);
-        bool hasPhase;
-        while ((hasPhase = phases.MoveNext()) && transaction.Result is null)
+        var hasPhase = phases.MoveNext();
+        for (; hasPhase && transaction.Result is null; hasPhase = phases.MoveNext())
         {
             // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
             // safe because separate commands need not commit atomically.
-            if (!first.MayLock && _batch.Count > 1 && transaction.Attempts > 1)
+            var isRetryWithoutLocks = !first.MayLock && transaction.Attempts > 1;
+            if (isRetryWithoutLocks && _batch.Count > 1)
             {
                 _maxCommands = _batch.Count / 2;
                 yield break;
@@ -230,9 +237,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             {
                 transaction.Abort(failure);
             }
-            else if (guessingAttempt != transaction.Attempts || !Workspace.TryConfirmGuesses())
+            else
             {
-                Workspace.WantsHints = ++evaluations > MaxEvaluationsWithoutHints;
+                var areGuessesConfirmed = guessingAttempt == transaction.Attempts && Workspace.TryConfirmGuesses();
+                if (areGuessesConfirmed)
+                    continue;
+                evaluations++;
+                Workspace.WantsHints = evaluations > MaxEvaluationsWithoutHints;
                 foreach (var phase in Evaluate(transaction.Keys))
                     yield return phase;
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
@@ -256,20 +267,24 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         Workspace.Reset(keys);
         _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
         var (endMs, count) = (context.NowMs + MaxEvaluationMs, 0);
-        for (
-            ;
-            count < _batch.Count && (count == 0 || context.NowMs - Math.Min(Workspace.WaitedMs, MaxPageWaitMs) <= endMs);
-            count++
-        )
+        for (; count < _batch.Count; count++)
         {
-            var (pipeline, command) = Current = _batch[count];
+            var isOutOfTime = count > 0 && context.NowMs - Math.Min(Workspace.WaitedMs, MaxPageWaitMs) > endMs;
+            if (isOutOfTime)
+                break;
+            Current = _batch[count];
+            var (pipeline, command) = Current;
             (command.Abort, command.IsDeferred, command.HasWrites) = (null, pipeline.IsDeferred, false);
             if (command.IsDeferred || command.Result is not null)
                 continue;
             Workspace.BeginCommand(command);
             yield return Phase.Evaluation;
-            _mustRunAlone = count == 0 && (Workspace.CrossesParts || MustRepeatTreeOperation());
-            if (_mustRunAlone || Workspace.CrossesParts || (count > 0 && Workspace.IsFull))
+            var isFirst = count == 0;
+            var mustRepeat = Workspace.CrossesParts;
+            if (!mustRepeat)
+                mustRepeat = isFirst ? TryRecordAbsentPage() : Workspace.IsFull;
+            _mustRunAlone = isFirst && mustRepeat;
+            if (mustRepeat)
             {
                 Workspace.Undo();
                 break;
@@ -290,7 +305,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
 
     // Returns true the first time that a B-tree page is found missing, because garbage collection may have deleted it after the
     // root was read. If the same page is missing on the retry, the tree is corrupt.
-    private bool MustRepeatTreeOperation() => Workspace.TreeFailure?.AbsentPage is { } page && (_absentPages ??= []).Add(page);
+    private bool TryRecordAbsentPage()
+    {
+        if (Workspace.TreeFailure?.AbsentPage is not { } page)
+            return false;
+        _absentPages ??= [];
+        return _absentPages.Add(page);
+    }
 
     private IEnumerable<GroupCommand> GetRemainingCommands() =>
         _batch.Select(entry => entry.Command).SkipWhile(command => command != Current.Command);
@@ -302,20 +323,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (result.Kind == ResultKind.Refused)
         {
             _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
-            // Retry once, because a newly failed cell may have used up the timeout. Requests to that cell now fail fast.
-            if (result.Reason == RefusalCode.TimedOut && _batch[0].Pipeline.SpansCells && !_hasTimedOut)
-            {
-                _hasTimedOut = true;
+            if (TryPrepareRetry(result.Reason))
                 return;
-            }
-            if (context.MultiCellMap is not null && TryRefuseUnavailable(result.Reason))
-                return;
-            // One unavailable key or invalid write must not fail the other commands, so they are retried in smaller batches.
-            if (_batch.Count > 1 && (result.Reason != RefusalCode.TimedOut || _batch[0].Pipeline.SpansCells))
-            {
-                _maxCommands = _batch.Count / 2;
-                return;
-            }
         }
         foreach (var (pipeline, command) in _batch)
         {
@@ -332,6 +341,29 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (command.HasWrites && own.Kind == ResultKind.Unknown)
                 pipeline.WriteToFence = own.UnknownWrite;
         }
+    }
+
+    // Returns true if the next transaction repeats commands of the refused batch, or false if the refusal is final.
+    private bool TryPrepareRetry(RefusalCode reason)
+    {
+        var isTimeout = reason == RefusalCode.TimedOut;
+        var isTimeoutAcrossCells = isTimeout && _batch[0].Pipeline.SpansCells;
+        // Retry once, because a newly failed cell may have used up the timeout. Requests to that cell now fail fast.
+        if (isTimeoutAcrossCells && !_hasTimedOut)
+        {
+            _hasTimedOut = true;
+            return true;
+        }
+        if (context.MultiCellMap is not null && TryRefuseUnavailable(reason))
+            return true;
+        // One unavailable key or invalid write must not fail the other commands, so they are retried in smaller batches.
+        var mayBeCausedByOneCommand = !isTimeout || isTimeoutAcrossCells;
+        if (_batch.Count > 1 && mayBeCausedByOneCommand)
+        {
+            _maxCommands = _batch.Count / 2;
+            return true;
+        }
+        return false;
     }
 
     // Refuses the commands whose keys the transaction could not reach. The next transaction repeats the others.

@@ -53,7 +53,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             foreach (var phase in new PageWriter(transaction, context).Run())
                 yield return phase;
         }
-        if (transaction.HasFailed || transaction.TryTimeOut())
+        if (!transaction.TryContinueAttempt())
             yield break;
         var (leader, followers) = (writers[0], writers[1..]);
         var writes = writers.ConvertAll(part => Propose(part, leader));
@@ -64,15 +64,18 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             var prepare = new Phase(writes[1..], transaction.RemainingUntilCommitMs) { IsUrgent = true };
             yield return prepare;
             OnPrepared(followers, prepare.Results);
-            if (transaction.HasFailed || transaction.TryTimeOut())
+            if (!transaction.TryContinueAttempt())
                 yield break;
         }
         foreach (var phase in CommitLeader(leader, writes[0], followers.Count > 0 ? LeaderTimeoutMs : int.MaxValue))
             yield return phase;
         if (leader.Outcome == ResultKind.Refused)
             yield break;
-        foreach (var phase in followers.Count > 0 ? CommitFollowers(leader, followers) : [])
-            yield return phase;
+        if (followers.Count > 0)
+        {
+            foreach (var phase in CommitFollowers(leader, followers))
+                yield return phase;
+        }
         transaction.Result = GetResult(leader.Id);
     }
 
@@ -139,9 +142,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
                 continue;
             }
             leader.ReusesSlot = false; // Shard owners may still need the leader's commit slot to resolve this part's locks.
-            foreach (
-                var phase in DetermineOutcome(part, result.Kind == ResultKind.Done ? commit.TimeoutMs : transaction.RemainingMs)
-            )
+            var availableMs = result.Kind == ResultKind.Done ? commit.TimeoutMs : transaction.RemainingMs;
+            foreach (var phase in DetermineOutcome(part, availableMs))
                 yield return phase;
         }
     }
@@ -159,12 +161,15 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         var endMs = context.NowMs + availableMs;
         var fence = new SlotFence(part.Lock!.Id, part.Lock.SlotVersion, Rules, () => endMs - context.NowMs);
         part.ReusesSlot = false;
-        foreach (var phase in availableMs > 0 ? fence.Run() : [])
-            yield return phase;
-        part.Outcome =
-            !fence.IsDone || !Rules.ShowsOutcome(fence.Value) ? ResultKind.Unknown
-            : fence.Commit is null ? ResultKind.Refused
-            : ResultKind.Done;
+        if (availableMs > 0)
+        {
+            foreach (var phase in fence.Run())
+                yield return phase;
+        }
+        if (fence.IsDone && Rules.ShowsOutcome(fence.Value))
+            part.Outcome = fence.Commit is null ? ResultKind.Refused : ResultKind.Done;
+        else
+            part.Outcome = ResultKind.Unknown;
     }
 
     public IEnumerable<Phase> Finish(long timeoutMs)

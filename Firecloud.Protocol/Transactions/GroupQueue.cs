@@ -39,18 +39,19 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
         pipeline.SpansCells = UInt128.PopCount(cells) > 1;
         foreach (var key in _keys)
         {
-            if (
-                _lastByKey.TryGetValue((key, cells), out var blocker)
-                && _blockers.Add(blocker)
-                && !(newest?.Serial > blocker.Serial)
-            )
+            if (!_lastByKey.TryGetValue((key, cells), out var blocker))
+                continue;
+            var isNewBlocker = _blockers.Add(blocker);
+            var isNewest = newest is null || blocker.Serial >= newest.Serial;
+            if (isNewBlocker && isNewest)
                 newest = blocker;
         }
         // A group waits only for older groups, so no cycle can form.
         var entry = newest is { IsRunning: true } ? newest.Next : newest;
         if (entry is null || entry.CommandCount + commands.Count > CommandGroup.MaxCommands)
         {
-            entry = new Entry(new CommandGroup(context, timeoutMs), ++_lastSerial, cells);
+            _lastSerial++;
+            entry = new Entry(new CommandGroup(context, timeoutMs), _lastSerial, cells);
             newest?.Next = entry;
         }
         Join(entry, pipeline);
@@ -61,16 +62,19 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
     /// <summary>Removes a group that has ended, and returns the groups that the host must start now.</summary>
     public List<CommandGroup> Remove(CommandGroup group)
     {
-        Invariant.That(_running.Remove(group, out var entry));
+        var wasRunning = _running.Remove(group, out var entry);
+        Invariant.That(wasRunning);
         foreach (var key in entry!.Keys)
         {
-            if (_lastByKey.Remove((key, entry.Cells), out var last) && last != entry)
+            _lastByKey.Remove((key, entry.Cells), out var last);
+            if (last is not null && last != entry)
                 _lastByKey[(key, entry.Cells)] = last;
         }
         List<CommandGroup> ready = [];
         foreach (var successor in entry.Successors)
         {
-            if (--successor.BlockerCount == 0)
+            successor.BlockerCount--;
+            if (successor.BlockerCount == 0)
                 ready.Add(Start(successor));
         }
         return ready;

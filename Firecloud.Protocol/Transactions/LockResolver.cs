@@ -38,9 +38,10 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         {
             var cell = gateway.Router.Placement.Map.Locate(TransactionKeys.ForSlot(held.Id.Slot)).Cell;
             var share = _shares.GetValueOrDefault((tag, cell)) ?? new Share(tag, cell);
+            var maxFences = _pending < MaxPending ? MaxPendingPerPrincipal : 1;
             if (share.Fencing.TryGetValue((held.Id, held.SlotVersion), out var keys))
                 keys.Add(key);
-            else if (share.Fencing.Count < (_pending < MaxPending ? MaxPendingPerPrincipal : 1))
+            else if (share.Fencing.Count < maxFences)
                 Advance(Run(share, key, held, wallMs).GetEnumerator(), share.Flow);
         }
         overdue.Clear();

@@ -60,7 +60,8 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
             yield return read;
             var after = new Phase([(backups, Operation.Get)], TimeoutMs);
             yield return after;
-            if (!read.IsDone || !after.IsDone || !rules.Pages.AllowsDeletion(after.Results[0].Value))
+            var mayDelete = read.IsDone && after.IsDone && rules.Pages.AllowsDeletion(after.Results[0].Value);
+            if (!mayDelete)
                 yield break;
             foreach (var phase in ExcludeReachable(read.Results[0]))
                 yield return phase;
@@ -94,7 +95,9 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
             if (stored.Record.Value is not null && PageKeys.TryParse(page.Span, out _, out var treeId, out var pageId))
                 _candidates.Add((treeId, pageId));
             bytes += page.Length + stored.Record.SizeInBytes;
-            if (++records < MaxRecordsPerStep && bytes < MaxBytesPerStep && _candidates.Count < maxListedPages)
+            records++;
+            var isWithinLimits = records < MaxRecordsPerStep && bytes < MaxBytesPerStep && _candidates.Count < maxListedPages;
+            if (isWithinLimits)
                 continue;
             _unlisted = interval.After(page.Span, isReverse: false);
             break;
@@ -135,7 +138,8 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
                 if (page.Height == 0)
                     continue;
                 // Bound the walk, because a client can forge pages with shared children that make it exponentially long.
-                if (unvisited.Count < MaxUnvisitedPages && interiorIds.Add(page.PageId))
+                var mayVisit = unvisited.Count < MaxUnvisitedPages && interiorIds.Add(page.PageId);
+                if (mayVisit)
                     unvisited.Push(page with { Separator = default });
                 else
                     _unreadablePages++;

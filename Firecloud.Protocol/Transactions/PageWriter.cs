@@ -29,10 +29,11 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     {
         EncodeRoots();
         transaction.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
-        while (_pages.Count > 0 && !transaction.HasFailed && !transaction.TryTimeOut())
+        while (_pages.Count > 0 && transaction.TryContinueAttempt())
         {
             List<(PageAddress Address, int Height, byte[] Value)> round = [];
-            for (var bytes = 0; bytes < PageSet.MaxBytesPerRound && round.Count < PageSet.MaxPagesPerRound && _pages.Count > 0; )
+            var bytes = 0;
+            while (!IsRoundFull(round.Count, bytes) && _pages.Count > 0)
             {
                 round.Add(_pages.Dequeue());
                 bytes += round[^1].Value.Length;
@@ -76,13 +77,17 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
         }
     }
 
+    private static bool IsRoundFull(int pages, int bytes) =>
+        bytes >= PageSet.MaxBytesPerRound || pages >= PageSet.MaxPagesPerRound;
+
     private TreeChild ToPage(Key key, UInt128 treeId, TreeChild child)
     {
         if (child.Node is not { } node)
             return child;
         if (node.Height > 0)
             node = new TreeNode(Array.ConvertAll(node.Children, each => each.Node is null ? each : ToPage(key, treeId, each)));
-        _pages.Enqueue((new PageAddress(key, treeId, ++_lastPageId), node.Height, node.Encode()));
+        _lastPageId++;
+        _pages.Enqueue((new PageAddress(key, treeId, _lastPageId), node.Height, node.Encode()));
         return child with { Node = null, PageId = _lastPageId, PageCount = node.PageCount + 1 };
     }
 }

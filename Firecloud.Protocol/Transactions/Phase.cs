@@ -75,7 +75,8 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
 
         void OnResult()
         {
-            if (--remaining == 0)
+            remaining--;
+            if (remaining == 0)
                 completed();
         }
     }

@@ -111,7 +111,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public IEnumerable<Phase> Run()
     {
         Result = ValidateKeyCount(keys.Length);
-        while (Result is null && !TryTimeOut())
+        while (TryContinue())
         {
             foreach (var phase in RunAttempt())
             {
@@ -141,8 +141,13 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     private IEnumerable<Phase> PrepareSlots()
     {
-        while (Result is null && TakeSlots() is { } parts && _mayLockReads && !TryTimeOut())
+        while (Result is null)
         {
+            var parts = TakeSlots();
+            if (parts is null || !_mayLockReads)
+                yield break;
+            if (TryTimeOut())
+                yield break;
             var puts = parts.ConvertAll(part => (part.Slot!.Key, Operation.Put(CommitRecord.Empty)));
             var create = new Phase(puts, RemainingUntilCommitMs) { IsCancellable = true };
             yield return create;
@@ -167,8 +172,10 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 continue;
             part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap));
             part.ReusesSlot = !part.Slot.Version.IsNone;
-            if (!part.ReusesSlot)
-                (uncreated ??= []).Add(part);
+            if (part.ReusesSlot)
+                continue;
+            uncreated ??= [];
+            uncreated.Add(part);
         }
         return uncreated;
     }
@@ -194,7 +201,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             _evaluationStartMs = context.NowMs;
             if (!HasFailed)
                 yield return Phase.Evaluation;
-        } while (_hasGrown && Result is null && !TryTimeOut());
+        } while (_hasGrown && TryContinue());
         if (!HasFailed && Result is null)
         {
             foreach (var phase in Committer.Commit())
@@ -267,7 +274,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         for (var i = 0; i < writers.Count; i++)
         {
             var (slot, list) = (writers[i].Slot!.Key, check.Results[all.Length + i]);
-            if (!HasSucceeded(list, slot, writers[i]) || !RunningBackup.HasUnsupported(list.Value))
+            var hasReadList = HasSucceeded(list, slot, writers[i]);
+            if (!hasReadList || !RunningBackup.HasUnsupported(list.Value))
                 continue;
             // A backup by a client from before version 1.0 could save only a part of this transaction. Deleting the list of
             // running backups makes that backup fail instead.
@@ -296,7 +304,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             key.Reset(result);
             key.IsAcquired = true;
             key.MayBeLocked = key.NeedsLock && result.Kind != ResultKind.Refused && result.Outcome != Outcome.Conflict;
-            if (HasSucceeded(result, key.Key) || result.Outcome != Outcome.Conflict)
+            var hasSucceeded = HasSucceeded(result, key.Key);
+            if (hasSucceeded || result.Outcome != Outcome.Conflict)
                 continue;
             _blockedKey ??= key;
             key.IsContended = _mayLockReads;
@@ -339,15 +348,16 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
             return true;
         HasFailed = true;
-        var isTimeout =
-            result.Reason == RefusalCode.TimedOut || (result.Kind == ResultKind.Unknown && RemainingUntilCommitMs <= 0);
+        var isUnknownAtDeadline = result.Kind == ResultKind.Unknown && RemainingUntilCommitMs <= 0;
+        var isTimeout = result.Reason == RefusalCode.TimedOut || isUnknownAtDeadline;
         var refusal = isTimeout ? CreateTimeout() : result;
         if (result.Kind == ResultKind.Refused)
             Result ??= refusal;
         if (refusal.Reason is RefusalCode.TimedOut or RefusalCode.NoQuorum or RefusalCode.NotReady)
         {
+            _unavailable ??= [];
             foreach (var affected in part?.Keys.Select(each => each.Key) ?? [key])
-                (_unavailable ??= [])[affected] = refusal;
+                _unavailable[affected] = refusal;
         }
         return false;
     }
@@ -389,7 +399,13 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    internal bool TryTimeOut()
+    // Returns true if the transaction has no result yet. A transaction whose time is up receives a timeout as its result.
+    private bool TryContinue() => Result is null && !TryTimeOut();
+
+    // Returns true if the current attempt can still commit. A transaction whose time is up receives a timeout as its result.
+    internal bool TryContinueAttempt() => !HasFailed && !TryTimeOut();
+
+    private bool TryTimeOut()
     {
         if (RemainingUntilCommitMs <= 0)
             Result = CreateTimeout();
@@ -410,8 +426,10 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         {
             var isSilent =
                 phase.Results[i] is { Kind: ResultKind.Unknown } or { Reason: RefusalCode.TimedOut or RefusalCode.NoQuorum };
-            if (isSilent && context.MultiCellMap is { } map)
-                (_silentCells ??= []).Add(map.Locate(phase.Requests[i].Key).Cell);
+            if (!isSilent || context.MultiCellMap is not { } map)
+                continue;
+            _silentCells ??= [];
+            _silentCells.Add(map.Locate(phase.Requests[i].Key).Cell);
         }
     }
 }

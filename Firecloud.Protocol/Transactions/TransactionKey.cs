@@ -37,7 +37,7 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>
     /// Gets the shard owner's clock time when the key was read, in Unix milliseconds. Relative expirations start at this time.
     /// </summary>
-    public long WallMs => Read.Number;
+    public long WallMs => Read.OwnerWallMs;
 
     /// <summary>Gets the key's change, or null if the operations have left it unchanged.</summary>
     public TransactionWrite? Write =>

@@ -38,9 +38,11 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         Pages.BeginOperation(mustBeShort ? MaxShortWorkBytes : long.MaxValue);
         var function = operation as CollectionOperation;
         if (function is { Kind: OperationKind.Put })
-            return mustBeShort && function.Members.Count > MaxShortPutCount
-                ? throw new LongOperationException()
-                : Replace(key, function);
+        {
+            if (mustBeShort && function.Members.Count > MaxShortPutCount)
+                throw new LongOperationException();
+            return Replace(key, function);
+        }
         var state = key.Run(operation.IsRead ? operation : Operation.Get, 0);
         if (function?.Accepts(state) == false)
             return state with { Outcome = Outcome.NotANumber };
@@ -92,7 +94,10 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
             // Apply the read limit to the bytes received, because a forged B-tree page can be much larger than its parent
             // declares.
             Filter = (_, result) =>
-                (bytes += result.Value?.Length ?? 0) > Pages.Limits.MaxTreeReadBytes ? result with { Value = [] } : result,
+            {
+                bytes += result.Value?.Length ?? 0;
+                return bytes > Pages.Limits.MaxTreeReadBytes ? result with { Value = [] } : result;
+            },
         };
         _fetch = (phase, context.NowMs);
         return phase;
@@ -190,8 +195,12 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
                 new TreeCollection(key.Key, type!.Value, null, Pages),
                 CollectionValue.Decode(value, kind)
             );
-        if (key.Changes.ChangedTree is not { } root && !_rootsByValue.TryGetValue(value!, out root))
-            root = _rootsByValue[value!] = TreeRoot.Decode(kind, value!);
+        var root = key.Changes.ChangedTree;
+        if (root is null && !_rootsByValue.TryGetValue(value!, out root))
+        {
+            root = TreeRoot.Decode(kind, value!);
+            _rootsByValue[value!] = root;
+        }
         return new TreeCollection(key.Key, ValueKinds.ToType(kind), root, Pages);
     }
 }

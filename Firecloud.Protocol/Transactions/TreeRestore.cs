@@ -48,7 +48,8 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     private IEnumerable<Phase> Commit(Operation put, Func<Transaction, IEnumerable<Phase>> prepare, int timeoutMs, long priority)
     {
         var target = new TransactionKey(key, mayWrite: true);
-        var transaction = _transaction = new Transaction(context, [target], timeoutMs, priority);
+        var transaction = new Transaction(context, [target], timeoutMs, priority);
+        _transaction = transaction;
         foreach (var phase in transaction.Run())
         {
             if (phase != Phase.Evaluation)

@@ -30,7 +30,9 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
     /// <summary>Gets a value indicating whether the scan continues after an absent or invalid B-tree page.</summary>
     public bool SkipsDefects { get; init; }
 
-    private bool HasEnded => Failure is not null || (Defect is not null && !SkipsDefects);
+    private bool HasEnded => Failure is not null || HasFatalDefect;
+
+    private bool HasFatalDefect => Defect is not null && !SkipsDefects;
 
     public IEnumerable<Phase> Run() => Read([index]);
 
@@ -62,7 +64,13 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
         var (nodes, next) = (new List<TreeNode>(children.Length), 0);
         foreach (var child in children)
         {
-            if ((child.Node ?? Decode(child, results[next++])) is { } node)
+            var node = child.Node;
+            if (node is null)
+            {
+                node = Decode(child, results[next]);
+                next++;
+            }
+            if (node is not null)
                 nodes.Add(node);
             else if (HasEnded)
                 return [];

@@ -62,11 +62,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         ReadFailure
         ?? TreeFailure?.Result
         ?? Transaction.ValidateKeyCount(_entries.Count > MaxAcquiredKeys ? _entries.Count : _commandKeyCount)
-        ?? (
-            _limits.ValidateCommit(_commitBytes) is { } error
-                ? OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.")
-                : null
-        );
+        ?? ValidateCommitSize();
 
     /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>
     internal OperationResult? ReadFailure { get; private set; }
@@ -118,17 +114,19 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     public void Guess(Key key, in OperationResult hint)
     {
-        var entry = _entries[key] = new Entry(key) { NeedsValue = true, Part = _part };
+        var entry = new Entry(key) { NeedsValue = true, Part = _part };
+        _entries[key] = entry;
         var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
         var state = isValid ? Filter(key, hint) : default;
-        entry.Reset(isValid && ReadFailure is null ? state : OperationResult.Applied with { Number = _wallMs });
+        entry.Reset(isValid && ReadFailure is null ? state : OperationResult.Applied with { OwnerWallMs = _wallMs });
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
 
     /// <summary>Evaluates an operation that is known not to fetch B-tree pages. Use <see cref="TryRun"/> for any other.</summary>
     public OperationResult Run(Key key, Operation operation)
     {
-        Invariant.That(TryRun(key, operation, out var result) is null);
+        var fetch = TryRun(key, operation, out var result);
+        Invariant.That(fetch is null);
         return result;
     }
 
@@ -176,10 +174,14 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     /// <summary>Returns the committed version of a key if the given command was its last writer, or null.</summary>
     /// <remarks>Returns None for a deleted key, because its tombstone receives a version only when it is unlocked.</remarks>
-    public RecordVersion? GetVersionWrittenBy(int commandNumber, Key key) =>
-        !_entries.TryGetValue(key, out var entry) || entry.LastWriter != commandNumber || !entry.HasChanges ? null
-        : entry.Changes.Current.Value is null ? RecordVersion.None
-        : entry.NewVersion;
+    public RecordVersion? GetVersionWrittenBy(int commandNumber, Key key)
+    {
+        if (!_entries.TryGetValue(key, out var entry))
+            return null;
+        if (entry.LastWriter != commandNumber || !entry.HasChanges)
+            return null;
+        return entry.Changes.Current.Value is null ? RecordVersion.None : entry.NewVersion;
+    }
 
     /// <summary>
     /// Adds a command's keys and assigns the command to a transaction part. Returns false if the command must wait for the next
@@ -187,7 +189,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     internal bool TryDeclare(GroupCommand command)
     {
-        if ((_map is null ? TransactionPart.Whole : SelectPart(command, _map)) is not { } part)
+        var selected = _map is null ? TransactionPart.Whole : SelectPart(command, _map);
+        if (selected is not { } part)
             return false;
         command.Part = part;
         foreach (var use in command.Keys)
@@ -225,7 +228,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             (_readBytes, entry.ReadBytes) = (_readBytes + keptBytes - entry.ReadBytes, keptBytes);
             ReadFailure ??= payer.ChargeReads(_readBytes);
         }
-        return isDiscarded || (ReadFailure is not null && bytes > 0) ? result with { Value = [] } : result;
+        var exceedsLimit = ReadFailure is not null && bytes > 0;
+        return isDiscarded || exceedsLimit ? result with { Value = [] } : result;
     }
 
     /// <summary>Discards all uncommitted changes and guessed key states, and keeps only the given keys.</summary>
@@ -283,16 +287,27 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return true;
     }
 
+    private OperationResult? ValidateCommitSize() =>
+        _limits.ValidateCommit(_commitBytes) is { } error
+            ? OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.")
+            : null;
+
     // Returns the transaction part for a command, or null if none fits. Commands that share a key must commit together, and the
     // commit slot must be in a cell that stores one of the command's keys.
     private int? SelectPart(GroupCommand command, ClusterMap map)
     {
         if (command.Keys.Count == 0)
-            return --_lastKeylessPart;
+        {
+            _lastKeylessPart--;
+            return _lastKeylessPart;
+        }
         int? shared = null;
         foreach (var use in command.Keys)
         {
-            if (_entries.TryGetValue(use.Key, out var entry) && (shared ??= entry.Part) != entry.Part)
+            if (!_entries.TryGetValue(use.Key, out var entry))
+                continue;
+            shared ??= entry.Part;
+            if (shared != entry.Part)
                 return null;
         }
         if (shared is null)
@@ -312,7 +327,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     private Phase? TryRunOnTree(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)
     {
-        var trees = _trees ??= new TreeEvaluator(context, timeoutMs);
+        _trees ??= new TreeEvaluator(context, timeoutMs);
+        var trees = _trees;
         result = ReadFailure ?? TreeFailure?.Result ?? default;
         if (result.Kind == ResultKind.Refused)
             return null;

@@ -58,7 +58,7 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge(
             "firecloud.keys",
             "{key}",
-            "The number of keys on this node, including unpurged tombstones but not the pages of collections.",
+            "The number of keys that have a value on this node, without locks and internal records.",
             s => s.Counters["keys"]
         );
         AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s =>

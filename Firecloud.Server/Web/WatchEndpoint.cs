@@ -44,9 +44,9 @@ internal sealed class WatchEndpoint
         (_store, _failures, _stopping) = (store, failures, stopping);
 
     public static void Map(WebApplication app, StoreOperations store, ClientWarnings failures, CancellationToken stopping) =>
-        app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(store, failures, stopping).StreamChangesAsync);
+        app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(store, failures, stopping).ServeAsync);
 
-    private async Task StreamChangesAsync(HttpContext context)
+    private async Task ServeAsync(HttpContext context)
     {
         var parameters = new QueryParameters(context.Request, "prefix", "changes", "after");
         var onlyChanges = parameters.ReadFlag("changes");
@@ -59,24 +59,6 @@ internal sealed class WatchEndpoint
             return;
         }
         var (user, query) = (WebAccess.GetUser(context), context.Request.Query);
-        var token = context.Request.Headers["Last-Event-ID"].ToString() is { Length: > 0 } lastEventId
-            ? lastEventId
-            : query["after"].ToString();
-        using var cancellation = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
-        var (account, keepAliveAtMs) = (RequestAccount.Of(context), 0L);
-        var options = new WatchOptions
-        {
-            OnlyChanges = onlyChanges,
-            ResumeAfter = token.Length > 0 ? token : null,
-            OnStall = WatchOptions.FailOnStall,
-            ReportsPartialStalls = true,
-            ReadBatchSize = ReadBatchSize,
-            Scope = new RangeScope(user.Prefixes),
-            // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
-            // dead connection. The unacknowledged comment also makes the server close the connection of a vanished client.
-            OnProgress = () =>
-                _store.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync(": keep-alive\n\n"u8.ToArray()),
-        };
         var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
         {
@@ -93,6 +75,36 @@ internal sealed class WatchEndpoint
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, rejection);
             return;
         }
+        try
+        {
+            await StreamChangesAsync(context, user, prefix, onlyChanges);
+        }
+        finally
+        {
+            ReleaseQuota(requester, prefix);
+        }
+    }
+
+    private async Task StreamChangesAsync(HttpContext context, Principal user, string prefix, bool onlyChanges)
+    {
+        var token = context.Request.Headers["Last-Event-ID"].ToString() is { Length: > 0 } lastEventId
+            ? lastEventId
+            : context.Request.Query["after"].ToString();
+        using var cancellation = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
+        var (account, keepAliveAtMs) = (RequestAccount.Of(context), 0L);
+        var options = new WatchOptions
+        {
+            OnlyChanges = onlyChanges,
+            ResumeAfter = token.Length > 0 ? token : null,
+            OnStall = WatchOptions.FailOnStall,
+            ReportsPartialStalls = true,
+            ReadBatchSize = ReadBatchSize,
+            Scope = new RangeScope(user.Prefixes),
+            // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
+            // dead connection. The unacknowledged comment also makes the server close the connection of a vanished client.
+            OnProgress = () =>
+                _store.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync(": keep-alive\n\n"u8.ToArray()),
+        };
         try
         {
             var events = FirecloudWatches.WatchPrefixAsync(_store.WithFlow(account.Flow), prefix, options, cancellation.Token);
@@ -123,10 +135,6 @@ internal sealed class WatchEndpoint
         catch (OperationCanceledException)
         {
             // The client disconnected, or the node is shutting down.
-        }
-        finally
-        {
-            ReleaseQuota(requester, prefix);
         }
 
         async Task SendAsync(ReadOnlyMemory<byte> message)

@@ -77,11 +77,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
 
     private async Task ServeAsync(HttpContext context, RequestDelegate next)
     {
-        var headers = context.Response.Headers;
-        headers["Cross-Origin-Resource-Policy"] = "same-origin";
-        headers.ContentSecurityPolicy = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'";
-        headers.XContentTypeOptions = "nosniff";
-        headers.CacheControl = "no-store";
+        AddSecurityHeaders(context.Response.Headers);
         var request = context.Request;
         if (HealthEndpoints.IsProbe(request))
         {
@@ -89,41 +85,9 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             await next(context);
             return;
         }
-        if (settings.Security.Certificate.Length > 0 && !request.IsHttps)
+        if (GetRejectionReason(context) is { } rejection)
         {
-            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, "TLS is required. Use an https:// URL.");
-            return;
-        }
-        if (requiresClientCertificate && context.Connection.ClientCertificate is null)
-        {
-            await JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                "A client certificate is required. Present a certificate that was issued by the CA in firecloud.security.tls.client-ca."
-            );
-            return;
-        }
-        var changesState = ChangesState(request);
-        if (changesState && !request.Headers.ContainsKey(CsrfHeader))
-        {
-            await JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                $"Requests that change state must include the header '{CsrfHeader}: 1'."
-            );
-            return;
-        }
-        if (
-            MayBeFromForeignPage(request.Headers)
-            && !request.Headers.ContainsKey(CsrfHeader)
-            && GetRequiredLevel(request.Path, changesState) > AccessLevel.Status
-        )
-        {
-            await JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                $"The request may come from another site. Use the node's web page, or include the header '{CsrfHeader}: 1'."
-            );
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, rejection);
             return;
         }
         if (await AuthenticateAsync(context) is not { } user)
@@ -131,7 +95,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         context.Items[typeof(Principal)] = user;
         using var revocation = user.Credential?.Revoked.UnsafeRegister(static state => ((HttpContext)state!).Abort(), context);
         // A transaction may be read-only, so its endpoint authorizes and audits the writes after it has parsed the body.
-        changesState &= !TxnEndpoint.Matches(request);
+        var changesState = ChangesState(request) && !TxnEndpoint.Matches(request);
         var required = GetRequiredLevel(request.Path, changesState);
         // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
         var deletedRange = changesState ? RangeEndpoints.GetDeletedRange(context) : null;
@@ -169,6 +133,34 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 );
             }
         }
+    }
+
+    private static void AddSecurityHeaders(IHeaderDictionary headers)
+    {
+        headers["Cross-Origin-Resource-Policy"] = "same-origin";
+        headers.ContentSecurityPolicy = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'";
+        headers.XContentTypeOptions = "nosniff";
+        headers.CacheControl = "no-store";
+    }
+
+    // Returns the reason why a request is forbidden for every user, or null if the request may proceed to authentication.
+    private string? GetRejectionReason(HttpContext context)
+    {
+        var request = context.Request;
+        if (settings.Security.Certificate.Length > 0 && !request.IsHttps)
+            return "TLS is required. Use an https:// URL.";
+        if (requiresClientCertificate && context.Connection.ClientCertificate is null)
+            return "A client certificate is required. Present a certificate that was issued by the CA in firecloud.security.tls.client-ca.";
+        var changesState = ChangesState(request);
+        if (changesState && !request.Headers.ContainsKey(CsrfHeader))
+            return $"Requests that change state must include the header '{CsrfHeader}: 1'.";
+        if (
+            MayBeFromForeignPage(request.Headers)
+            && !request.Headers.ContainsKey(CsrfHeader)
+            && GetRequiredLevel(request.Path, changesState) > AccessLevel.Status
+        )
+            return $"The request may come from another site. Use the node's web page, or include the header '{CsrfHeader}: 1'.";
+        return null;
     }
 
     /// <summary>Sends the error response for a request whose user lacks the required access level.</summary>

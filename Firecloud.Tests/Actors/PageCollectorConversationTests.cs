@@ -1,7 +1,7 @@
 using Akka.Actor;
-using Firecloud.Actors.Node;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Services;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;

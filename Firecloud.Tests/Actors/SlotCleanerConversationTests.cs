@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Akka.TestKit;
-using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Services;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

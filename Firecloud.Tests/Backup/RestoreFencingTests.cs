@@ -159,7 +159,9 @@ public sealed class RestoreFencingTests : IDisposable
     private static async Task<string> AcquireLockAndCheckTokenAsync(InProcessCluster cluster, string previousToken)
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
-        await using var lockHandle = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
+        // A forced recovery can discard the release, and the next acquisition then waits until the lease ends.
+        var options = new LockOptions { Lease = TimeSpan.FromSeconds(3), Wait = TimeSpan.FromSeconds(20) };
+        await using var lockHandle = await client.LockAsync("lock", options);
         Assert.True(
             string.CompareOrdinal(lockHandle.FencingToken, previousToken) > 0,
             $"The fencing token {lockHandle.FencingToken} is not greater than the previous token {previousToken}."

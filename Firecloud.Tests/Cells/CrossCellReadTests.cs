@@ -85,7 +85,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         await cluster.StartRespServerAsync(5);
         await using var redis = await cluster.ConnectAsync(1);
         Assert.Equal(keys, await ScanAsync(cluster, 1));
-        await cluster.UntilAsync(1, status => status.Counters["keys"] < 0.7 * keys.Length);
+        await cluster.UntilAsync(1, status => status.Counters["storedKeys"] < 0.7 * keys.Length);
         Assert.True(
             long.Parse((await redis.ExecuteAsync("DBSIZE")).TrimStart(':'), CultureInfo.InvariantCulture) > 0.9 * keys.Length
         );

@@ -1,8 +1,8 @@
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -24,7 +24,7 @@ public sealed class MoveProgressTests
     [Fact]
     public void Quorum_read_is_retransmitted_at_growing_intervals()
     {
-        var source = new OwnerHarness(new Replicas(Source));
+        var source = new OwnerHarness(new ReplicaSet(Source));
         source.Submit(1, Operation.Pull(5), MovedKey);
 
         for (var now = 0; now <= 7 * OwnerHarness.Limits.RetransmitAfterMs; now += TickMs)
@@ -36,7 +36,7 @@ public sealed class MoveProgressTests
     [Fact]
     public void Replica_serves_one_range_page_per_flush_and_skips_duplicate_and_abandoned_requests()
     {
-        var store = new Replicas(Source).Stores[0];
+        var store = new ReplicaSet(Source).Stores[0];
         store.Identity = new StoreIdentity(1) { ClusterId = ClusterId, JoinedInEpoch = Source.Members[0].JoinedInEpoch };
         var replica = new Replica(Source, 0, store, new ReplicaLimits(1024, new AntiEntropyLimits(0, 10, 1024)), new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, [0], [0], []), 0);
@@ -85,7 +85,7 @@ public sealed class MoveProgressTests
     [Fact]
     public void Range_read_of_a_moving_shard_limits_its_gets_and_returns_a_partial_result_when_it_times_out()
     {
-        var stores = new Replicas(Source).Stores;
+        var stores = new ReplicaSet(Source).Stores;
         Key[] keys = [.. GetKeys(MovedShard).Take(1000).OrderBy(key => key.ToString(), StringComparer.Ordinal)];
         Array.ForEach(keys, key => StoreFixture.Put(stores[0], key, Stored));
         var reader = new RangeReader(Source, 0, 100, 300, new Random(1));
@@ -142,7 +142,7 @@ public sealed class MoveProgressTests
     // responds only when the test calls ServePull.
     private sealed class Node
     {
-        private readonly Replicas _replicas;
+        private readonly ReplicaSet _replicas;
         private readonly CellRoute _otherCell;
         private long _nowMs;
 
@@ -150,7 +150,7 @@ public sealed class MoveProgressTests
         {
             var map = CreateSealedMap();
             var limits = GatewayHarness.Limits with { MaxPending = 512, WindowBytes = 4096, ReserveBytes = 0 };
-            _replicas = new Replicas(map.ToRecord(cell, epoch: 5).Configuration);
+            _replicas = new ReplicaSet(map.ToRecord(cell, epoch: 5).Configuration);
             Coordinator = new(_replicas.Configuration, 0, 100, new(limits, OwnerHarness.Limits, 100, 48 << 10), new Random(1));
             _otherCell = Coordinator.Gateway.Router.GetRoute(map.Cells[1 - cell]);
             Coordinator.Gateway.SetPlacement(new Placement(cell, map));

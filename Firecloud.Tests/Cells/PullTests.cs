@@ -220,7 +220,7 @@ public sealed class PullTests
         var map = CreateSealedMap();
         var placement = new Placement(1, map.With(map.Cells[1] with { Incarnation = 5 })) { AwaitsRestore = true };
         _target = new OwnerHarness(
-            new Replicas(map.ToRecord(1, epoch: 5).Configuration.WithPlacement(placement)),
+            new ReplicaSet(map.ToRecord(1, epoch: 5).Configuration.WithPlacement(placement)),
             limits: OwnerHarness.Limits with
             {
                 MaxMemoryBytes = 100_000,
@@ -269,7 +269,7 @@ public sealed class PullTests
 
     private static OwnerHarness CreateOwner(ClusterMap map, int cell) =>
         new(
-            new Replicas(map.ToRecord(cell, epoch: 5).Configuration),
+            new ReplicaSet(map.ToRecord(cell, epoch: 5).Configuration),
             limits: OwnerHarness.Limits with
             {
                 MaxMemoryBytes = 100_000,

@@ -33,7 +33,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
             Assert.Equal(128, cluster.GetMap().GetShards(1).Count());
             await AssertKeysAsync(cluster, node: 1);
             await AssertKeysAsync(cluster, node: 6);
-            await cluster.UntilAsync(3, status => status.Counters["keys"] < 0.7 * Keys + 60);
+            await cluster.UntilAsync(3, status => status.Counters["storedKeys"] < 0.7 * Keys + 60);
             await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
             await cluster.BalanceAsync();
             await cluster.UntilAsync(0, status => status.ScaleOut!.Cells.Count == 1);

@@ -34,7 +34,7 @@ public sealed class ExpiryTests
 
         clock.NowMs = expiresAt + RefreshScanner.GraceMs;
         for (var node = 0; node < 4; node++)
-            await cluster.UntilAsync(node, s => s.Counters["keys"] == 0);
+            await cluster.UntilAsync(node, s => s.Counters["storedKeys"] == 0);
 
         async Task<(ResultKind Kind, bool Exists, long ExpiresAt)> ReadAsync(int node)
         {

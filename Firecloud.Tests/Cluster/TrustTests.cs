@@ -137,7 +137,7 @@ public sealed class TrustTests
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PutAsync(0, "k", "v");
-        await cluster.UntilAsync(1, s => s.Counters["keys"] == 1);
+        await cluster.UntilAsync(1, s => s.Counters["storedKeys"] == 1);
         var (keys, badFramesBefore) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
         await using var hostile = new NonBlockingShutdown(StartAttacker($"firecloud.security.secrets = [\"{ClientSecret}\"]"));
         var attacker = hostile.System;

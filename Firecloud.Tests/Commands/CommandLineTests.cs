@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.CommandLine.Help;
 using Firecloud.Host.Commands;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
@@ -79,21 +78,29 @@ public sealed class CommandLineTests
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("Unknown option '--value'", "scan", "--value")]
     [InlineData("Specify at least 1", "scan", "--limit", "0")]
-    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "0")]
-    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "NaN")]
-    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "99999999999999999")]
+    [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "0")]
+    [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "NaN")]
+    [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "99999999999999999")]
     [InlineData("cannot be combined", "cas", "k", "--absent", "--delete", "--ttl", "1")]
-    [InlineData("without a unit, such as --ttl 30", "put", "k", "v", "--ttl", "30s")]
+    [InlineData("the unit ms, s, m, h or d, such as --ttl 30s", "put", "k", "v", "--ttl", "30sec")]
     [InlineData("'z' is not valid for --keep. Specify a whole number", "backup", "/backups", "--keep", "z")]
-    [InlineData("'5s' is not valid for --timeout", "get", "k", "--timeout=5s")]
+    [InlineData("'1m30s' is not valid for --timeout. Specify 10ms to 10m", "get", "k", "--timeout=1m30s")]
+    [InlineData("'5sm' is not valid for --timeout", "get", "k", "--timeout=5sm")]
+    [InlineData("'s' is not valid for --timeout", "get", "k", "--timeout=s")]
+    [InlineData("--timeout 11m is out of range. Specify 10ms to 10m", "get", "k", "--timeout=11m")]
+    [InlineData("A number without a unit is in milliseconds", "get", "k", "--timeout=5")]
+    [InlineData("--wait -1s is out of range. Specify 0 to 1d", "lock", "k", "--wait", "-1s", "--", "true")]
     [InlineData("'1.5' is not valid for DELTA", "incr", "k", "1.5")]
     [InlineData("--limit 2147483648 is out of range", "scan", "--limit", "2147483648")]
     [InlineData("many", "scan", "--limit", "many")]
     [InlineData("either PREFIX or the bounds", "scan", "a", "--to", "b")]
     [InlineData("cannot be combined", "scan", "--count", "--values")]
     [InlineData("would delete every key", "delete-prefix", "")]
-    [InlineData("Options must follow the command", "--config", "node.conf", "serve")]
-    [InlineData("Options must follow the command", "--secret-file", "secret", "get", "key")]
+    [InlineData("--ttl is not an option of 'firecloud member list'", "--ttl", "1s", "member", "list")]
+    [InlineData("--node is not an option of 'firecloud serve', which is the default command", "--node", "a:1")]
+    [InlineData("Unknown option '--nod'", "--nod", "a:1", "get", "key")]
+    [InlineData("'firecloud member' requires a subcommand. Specify one of: list, ", "--json", "member")]
+    [InlineData("Unknown command 'frobnicate' for 'firecloud cell'. Specify one of: list, ", "cell", "frobnicate")]
     [InlineData("requires a value", "get", "key", "--node")]
     [InlineData("NAME must not be empty", "lock", "", "--", "true")]
     [InlineData("FILE|URL must not be empty", "export", "")]
@@ -113,12 +120,13 @@ public sealed class CommandLineTests
     [InlineData("serve", "--help")]
     [InlineData("member", "add", "--help")]
     public void Parse_shows_help_when_the_help_option_is_the_only_argument_of_a_command(params string[] arguments) =>
-        Assert.IsType<HelpAction>(Parse(arguments).Action);
+        Assert.IsType<GroupedHelpAction>(Parse(arguments).Action);
 
     [Theory]
     [InlineData("")]
     [InlineData("--config node.conf --memory")]
     [InlineData("0 a:1 b:2 --data directory")]
+    [InlineData("--data status 0 a:1 b:2")]
     public void CommandLine_defaults_to_the_serve_command_when_no_command_is_given(string text)
     {
         var arguments = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
@@ -137,15 +145,85 @@ public sealed class CommandLineTests
     }
 
     [Fact]
-    public void Help_lists_the_common_commands_first()
+    public void Help_lists_every_command_in_a_group_with_the_common_commands_first()
     {
         using var output = new StringWriter();
         Parse("--help").Invoke(new InvocationConfiguration { Output = output });
-        var lines = output.ToString().Split('\n').SkipWhile(line => !line.StartsWith("Commands:", StringComparison.Ordinal));
-        var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]);
-        Assert.Equal(["serve", "dev", "get", "put", "delete", "status"], names.Take(6));
+        var lines = output.ToString().Split(Environment.NewLine);
+        var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]).ToList();
+        Assert.Equal(["serve", "dev", "init", "config", "get", "put", "delete"], names.Take(7));
+        Assert.Equal(CommandTree.Create().Subcommands.Select(command => command.Name), names);
+        Assert.Equal("  get            Get the value of a key", lines[Array.IndexOf(lines, "Read and write keys:") + 1]);
+        Assert.All(lines, line => Assert.InRange(line.Length, 0, 80));
         Assert.DoesNotContain("--data", output.ToString(), StringComparison.Ordinal);
     }
+
+    [Fact]
+    public void Help_of_a_command_prints_a_default_duration_with_its_unit()
+    {
+        using var output = new StringWriter();
+        Assert.Equal(0, Parse("get", "--help").Invoke(new InvocationConfiguration { Output = output }));
+        Assert.Matches(@"\[default:\s+5s\]", output.ToString());
+    }
+
+    [Theory]
+    [InlineData("get k", "--timeout", 5000)]
+    [InlineData("get k --timeout 300", "--timeout", 300)]
+    [InlineData("get k --timeout 500ms", "--timeout", 500)]
+    [InlineData("status --timeout=1s", "--timeout", 1000)]
+    [InlineData("put k v --ttl 0.001", "--ttl", 1)]
+    [InlineData("put k v --ttl 2d", "--ttl", 172_800_000)]
+    [InlineData("lock k --wait 0 -- true", "--wait", 0)]
+    [InlineData("lock k --lease 3 -- true", "--lease", 3000)]
+    [InlineData("lock k --grace 1.5s -- true", "--grace", 1500)]
+    [InlineData("load --seconds 2m", "--seconds", 120_000)]
+    [InlineData("member abort --wait 1h", "--wait", 3_600_000)]
+    public void Parse_accepts_a_duration_with_or_without_a_unit(string text, string option, int milliseconds) =>
+        Assert.Equal(TimeSpan.FromMilliseconds(milliseconds), Parse(text.Split(' ')).GetValue<Duration>(option).Value);
+
+    [Theory]
+    [InlineData("--node a:1 --timeout 1s get k", "get k --node a:1 --timeout 1s")]
+    [InlineData("--node=a:1 get k --node b:2", "get k --node a:1 --node b:2")]
+    [InlineData("--json member --cell 1 list", "member list --json --cell 1")]
+    [InlineData("--json backup verify file", "backup verify file --json")]
+    [InlineData("--config node.conf serve", "serve --config node.conf")]
+    [InlineData("--expected get cas put status", "cas put status --expected get")]
+    [InlineData("--wait 1s lock k -- ls --json", "lock k --wait 1s -- ls --json")]
+    public void Parse_accepts_options_before_the_command(string text, string equivalent) =>
+        Assert.Equal(
+            Parse(equivalent.Split(' ')).Tokens.Select(t => t.Value),
+            Parse(text.Split(' ')).Tokens.Select(t => t.Value)
+        );
+
+    [Fact]
+    public void Options_with_the_same_name_have_the_same_syntax_so_that_they_can_precede_the_command()
+    {
+        var namesakes = GetOptions(CommandTree.Create()).GroupBy(option => option.Name);
+        Assert.All(namesakes, options => Assert.Single(options.Select(GetSyntax).Distinct()));
+
+        static IEnumerable<Option> GetOptions(Command command) =>
+            command.Options.Concat(command.Subcommands.SelectMany(GetOptions));
+
+        static Type GetSyntax(Option option) => option.ValueType.GetElementType() ?? option.ValueType;
+    }
+
+    [Theory]
+    [InlineData("stauts", "Unknown command 'stauts' for 'firecloud'. Did you mean 'status'?")]
+    [InlineData("--node a:1 gte k --raw", "Did you mean 'get'?")]
+    [InlineData("GET k", "Did you mean 'get'?")]
+    [InlineData("members --help", "Did you mean 'member'?")]
+    [InlineData("del k", "Did you mean 'delete' or 'delete-prefix'?")]
+    [InlineData("set k v", "Did you mean 'put'?")]
+    [InlineData("help", "Did you mean '--help'?")]
+    [InlineData("member lsit --json", "for 'firecloud member'. Did you mean 'list'?")]
+    [InlineData("backup verfy file", "Did you mean 'verify'?")]
+    [InlineData("frobnicate", "Unknown command 'frobnicate' for 'firecloud'.")]
+    public void Parse_suggests_only_similar_commands_for_an_unknown_command(string text, string expected) =>
+        Assert.EndsWith(expected, GetParseError(text.Split(' ')), StringComparison.Ordinal);
+
+    [Fact]
+    public void Parse_accepts_a_backup_directory_that_resembles_a_subcommand() =>
+        Assert.Equal("verif", Parse("backup", "verif").GetValue<string>("DIR|FILE"));
 
     [Fact]
     public async Task Parse_supports_shell_completion()

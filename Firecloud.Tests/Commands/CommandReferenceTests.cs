@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Firecloud.Host.Commands;
+using Firecloud.Host.Options;
 using Xunit;
 using GeneratedPage = Firecloud.TestSupport.Processes.GeneratedPage;
 
@@ -76,7 +77,9 @@ public sealed class CommandReferenceTests
 
     private static string FormatRow(string syntax, string description, object? defaultValue)
     {
-        var suffix = defaultValue is int or long or string { Length: > 0 } ? $" The default is `{defaultValue}`." : "";
+        var suffix = defaultValue is int or long or Duration or string { Length: > 0 }
+            ? $" The default is `{defaultValue}`."
+            : "";
         return $"| `{syntax.Replace("|", "\\|", StringComparison.Ordinal)}` | {description.ReplaceLineEndings(" ")}{suffix} |";
     }
 }

@@ -112,6 +112,8 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         AkkaConfigurationBuilder Configure(AkkaConfigurationBuilder builder)
         {
             builder.WithFirecloud(["127.0.0.1:1"]).WithRemoting("127.0.0.1", 0).WithClustering();
+            // After the failed start, this shutdown phase ends only when it times out.
+            builder.AddHocon("akka.coordinated-shutdown.phases.cluster-shutdown.timeout = 100 ms", HoconAddMode.Prepend);
             return feature switch
             {
                 "singleton" => builder.WithSingleton<Entity>("s", props, new() { LeaseImplementation = lease }),

@@ -90,7 +90,10 @@ public sealed class LogWriterTests
         log.Tell(new Error(null, "source", typeof(LogWriterTests), new Unprintable()), ActorRefs.NoSender);
         log.Tell(new Info("source", typeof(LogWriterTests), "good"), ActorRefs.NoSender);
         for (var i = 0; i < 5; i++)
+        {
             log.Tell(new Warning("source", typeof(Akka.Remote.RemoteSettings), "Tried to associate"), ActorRefs.NoSender);
+            log.Tell(new Warning("remoting (akka://log)", typeof(ActorSystem), "Tried to associate"), ActorRefs.NoSender);
+        }
         writer.Flush(WaitTimeout);
         Assert.Equal(2, output.Text.Split("good").Length - 1);
         Assert.Contains("Failed to format a log message: test failure", output.Text, StringComparison.Ordinal);

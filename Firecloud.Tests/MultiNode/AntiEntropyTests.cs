@@ -28,7 +28,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
         await HealAsync([3], [0, 1, 2]);
 
-        await AwaitStatusAsync(3, s => s.Counters["keys"] == Keys && IsConverged(s));
+        await AwaitStatusAsync(3, s => s.Counters["storedKeys"] == Keys && IsConverged(s));
         await EventuallyAsync(() => Assert.InRange(Cluster.Node(3).Counters.RecordsRepaired, Keys * 2 / 3 + 1, long.MaxValue));
         Assert.Equal(0, Cluster.Node(3).Counters.DivergentKeys);
         await ExpectKeysAsync(Keys, 3);
@@ -63,7 +63,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         // Write a marker key as a barrier: any premature purge would reach node 1 before the marker does. Node 1 must then still
         // store every tombstone.
         await PutAsync(0, "marker", "value");
-        await AwaitStatusAsync(1, s => s.Counters["keys"] == Keys + 1);
+        await AwaitStatusAsync(1, s => s.Counters["storedKeys"] == Keys + 1);
         await ExpectDoneAsync(0, "marker", Operation.Delete());
 
         await HealAsync([3], [0, 1, 2]);
@@ -111,7 +111,9 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         Output.WriteLine($"{result}; node 3 copied {Cluster.Node(3).Counters.RecordsRepaired} records");
         Assert.Equal(0, result.Refused);
         Assert.True(Cluster.Node(3).Counters.RecordsRepaired > 0, "Node 3 had no records to copy.");
-        await AwaitAllStatusesAsync(s => s.Counters["keys"] == Cluster.Node(0).Counters.Keys && s.Counters["divergent"] == 0);
+        await AwaitAllStatusesAsync(s =>
+            s.Counters["storedKeys"] == Cluster.Node(0).Counters.Keys && s.Counters["divergent"] == 0
+        );
 
         async Task MeasureAsync(string phase)
         {
@@ -137,7 +139,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     {
         // Purging many tombstones can take minutes, so the timeout is extended as long as the key count keeps decreasing.
         foreach (var node in LiveNodes)
-            await Cluster.UntilAsync(node, s => s.Counters["keys"] == 0 && IsConverged(s), s => s.Counters["keys"]);
+            await Cluster.UntilAsync(node, s => s.Counters["storedKeys"] == 0 && IsConverged(s), s => s.Counters["storedKeys"]);
         Assert.All(await RunOnKeysAsync(50, [3], _ => Operation.Get), result => Assert.Null(result.Value));
     }
 }

@@ -45,7 +45,7 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
             new MemberRequest(MembershipCommand.Replace, Cluster.GetEndpoint(3), Cluster.GetEndpoint(4), 0, false, false)
         );
 
-        await AwaitStatusAsync(4, status => status.Counters["keys"] == 4); // The configuration record is the fourth key.
+        await AwaitStatusAsync(4, status => status.Counters["storedKeys"] == 4); // The configuration record is the fourth key.
         await ExpectValueAsync(4, "a", "committed");
         var range = await Cluster.Node(4).ReadRangeAsync(new(KeyInterval.All, 10, TimeoutMs), AccessPolicy.Member, default);
         Assert.Equal("a", Assert.Single(range.Entries).Key.ToString());

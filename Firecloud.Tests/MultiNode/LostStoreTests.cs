@@ -87,7 +87,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
             Start(3);
         }
 
-        var status = await AwaitStatusAsync(restarted, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] >= 1);
+        var status = await AwaitStatusAsync(restarted, s => HasRecoveredIntoNewStore(s) && s.Counters["storedKeys"] >= 1);
         var reason = await File.ReadAllTextAsync(Path.Combine(status.Store!.MovedAsideDirectories[0], "REASON"));
         Assert.Contains("store is a stale copy", reason, StringComparison.Ordinal);
         await ExpectValueAsync(restarted, "key", "new");
@@ -119,7 +119,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         await CrashAsync(3);
         Start(3);
-        await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] == 1);
+        await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["storedKeys"] == 1);
     }
 
     // Each recovery creates a new store with a higher incarnation number. The other members must use that number to detect a

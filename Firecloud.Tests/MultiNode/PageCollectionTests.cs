@@ -34,7 +34,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
         var backups = TransactionKeys.ForBackupList(new Key("a").Shard(Cluster.Node(0).Configuration.Shards));
         var registration = new Phase([(backups, Put("crashed").WithExpiryOf(0, leaseMs: 1))], TimeoutMs);
         await LocalClient(1).Transactions.RunAsync([registration], null, CancellationToken.None);
-        await AwaitAllStatusesAsync(status => status.Counters["keys"] is >= 4 and < 100);
+        await AwaitAllStatusesAsync(status => status.Counters["storedKeys"] is >= 4 and < 100);
 
         await redis.PipelineAsync(replacements);
 

@@ -37,7 +37,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
     {
         await StartClusterAsync();
         await PutAsync(2, "key", "value");
-        await AwaitAllStatusesAsync(s => s.Counters["keys"] == 1);
+        await AwaitAllStatusesAsync(s => s.Counters["storedKeys"] == 1);
 
         await CrashAsync(0, 1);
         Start(0, 1);
@@ -80,7 +80,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
     {
         await StartClusterAsync(FastAntiEntropy, onDisk: true);
         await PutAsync(0, "key", "first");
-        await AwaitStatusAsync(0, s => s.Counters["keys"] == 1);
+        await AwaitStatusAsync(0, s => s.Counters["storedKeys"] == 1);
 
         // Isolate the master and write through nodes 1 to 3. Restart node 1 between the writes, so that each write uses a higher
         // ballot than the previous one.
@@ -123,7 +123,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         Start(2, 3);
         await AwaitHealthyAsync();
         await AwaitAllStatusesAsync(s =>
-            s.Counters["keys"] == 1 && s.Members.All(m => m is { Voting: true, DifferingShards: 0 })
+            s.Counters["storedKeys"] == 1 && s.Members.All(m => m is { Voting: true, DifferingShards: 0 })
         );
         foreach (var node in LiveNodes)
             await ExpectValueAsync(node, "key", "later");

@@ -1,7 +1,9 @@
 // An in-memory test harness for proposers and their replicas. The test controls when each message is delivered.
+using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
@@ -11,12 +13,12 @@ using Record = Firecloud.Protocol.Model.Record;
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>The in-memory replicas of one cluster, with a single shard by default.</summary>
-internal sealed class Replicas
+internal sealed class ReplicaSet
 {
-    public Replicas(int shards = 1, params int[] votes)
+    public ReplicaSet(int shards = 1, params int[] votes)
         : this(Make.Configuration(shards, votes)) { }
 
-    public Replicas(Configuration configuration)
+    public ReplicaSet(Configuration configuration)
     {
         Configuration = configuration;
         Stores =
@@ -58,14 +60,14 @@ internal sealed class OwnerHarness
 
     private readonly List<ReplicaItem>[] _pendingItems;
 
-    public OwnerHarness(Replicas? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null)
+    public OwnerHarness(ReplicaSet? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null)
     {
-        Replicas = replicas ?? new Replicas();
+        Replicas = replicas ?? new ReplicaSet();
         Proposer = new Proposer(Replicas.Configuration, self, boot ?? (ulong)(100 + self), limits ?? Limits);
         _pendingItems = [.. Replicas.Configuration.Members.Select(_ => new List<ReplicaItem>())];
     }
 
-    public Replicas Replicas { get; }
+    public ReplicaSet Replicas { get; }
 
     public Proposer Proposer { get; }
 

@@ -1,10 +1,10 @@
 // Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
 // responses. Messages are never lost or reordered.
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;

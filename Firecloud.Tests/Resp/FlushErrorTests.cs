@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Commands.Keyspace;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

@@ -20,12 +20,15 @@ public sealed class RangeServerFixture : IAsyncLifetime
 
     internal InProcessCluster Cluster { get; private set; } = null!;
 
+    /// <summary>Gets additional HOCON settings.</summary>
+    internal string Settings { get; init; } = "";
+
     public async Task InitializeAsync()
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
         Cluster = await InProcessCluster.StartWithRespAsync(
             $"""max-output = 1 MiB, users = ["boss {hash} admin", "writer {hash} write", "app {hash} write u:c: u:a:"]""",
-            "firecloud.http.listen = \"127.0.0.1:0\"",
+            $"firecloud.http.listen = \"127.0.0.1:0\"\n{Settings}",
             [1, 1, 1]
         );
         _web = new Uri($"http://{(await Cluster.StartWebServerAsync(0)).Address}");

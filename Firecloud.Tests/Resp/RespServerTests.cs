@@ -259,19 +259,23 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Null(await client.ReadAsync());
     }
 
-    [Theory]
-    [InlineData("SUBSCRIBE", "__keyspace@0__:k")]
-    [InlineData("FIRECLOUD.WATCH", "k")]
-    [InlineData("CLIENT", "TRACKING ON BCAST")]
-    public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications(string command, string argument)
+    [Fact]
+    public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications()
     {
+        const string Accepted = "^(\\+OK|\\[\"subscribe)";
         await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
         await using var subscriber = await cluster.ConnectAsync(0, 3);
-        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.ExecuteAsync([command, .. argument.Split(' ')]));
+        Assert.Matches(Accepted, await subscriber.ExecuteAsync("SUBSCRIBE", "__keyspace@0__:k"));
+        await using var watcher = await cluster.ConnectAsync(0, 3);
+        Assert.Matches(Accepted, await watcher.ExecuteAsync("FIRECLOUD.WATCH", "k"));
+        await using var tracker = await cluster.ConnectAsync(0, 3);
+        Assert.Matches(Accepted, await tracker.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"));
         await using var idle = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await idle.ExecuteAsync("PING"));
         Assert.Null(await idle.ReadAsync());
         Assert.Equal("+PONG", await subscriber.ExecuteAsync("PING"));
+        Assert.Equal("+PONG", await watcher.ExecuteAsync("PING"));
+        Assert.Equal("+PONG", await tracker.ExecuteAsync("PING"));
     }
 
     // /proc/net/tcp has one line for each end of a connection. The sixth field starts with 02 while the TCP keepalive timer is

@@ -67,7 +67,7 @@ public sealed class MutantTests
 
     [Fact]
     public void Names_of_simulation_swarms_and_protocol_mutants_are_unique() =>
-        Assert.Distinct(Swarms.Named.Select(swarm => swarm.Name).Concat(Mutant.All.Select(mutant => mutant.Name)));
+        Assert.Distinct(Swarms.All.Select(swarm => swarm.Name).Concat(Mutant.All.Select(mutant => mutant.Name)));
 
     [Fact]
     public void Generated_simulator_documentation_is_up_to_date() =>

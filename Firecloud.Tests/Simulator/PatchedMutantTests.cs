@@ -34,7 +34,7 @@ public sealed class PatchedMutantTests
     {
         Assert.Equal(GetTraces(), PatchedProtocol.Invoke(GetTraces));
 
-        static string[] GetTraces() => [.. SimulationProgram.GetTraces(Swarms.Named, seeds: 5)];
+        static string[] GetTraces() => [.. SimulationProgram.GetTraces(Swarms.All, seeds: 5)];
     }
 
     [Theory, MemberData(nameof(Simulated)), Trait("Category", "Soak")]

@@ -1,4 +1,5 @@
 // Runs the simulator with fixed seeds in every build. scripts/sim.sh runs it with new random seeds.
+using System.Reflection;
 using Firecloud.Simulator;
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Mutation;
@@ -20,9 +21,37 @@ public sealed class SimulationTests
     {
         for (var seed = 0ul; seed < seeds; seed++)
         {
-            var result = new Simulation(seed).Run();
+            var result = new Simulation(seed, GetBasicSwarm(seed)).Run();
             Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
         }
+    }
+
+    // Half of the seeds go to the three swarms that combine all faults.
+    private static Swarm GetBasicSwarm(ulong seed) =>
+        (seed % 8) switch
+        {
+            0 or 4 => Swarms.Broad,
+            2 => RangeSwarms.AllFaults,
+            6 => OverloadSwarms.AllFaults,
+            _ => Swarms.Basic[(int)(seed / 2 % (ulong)Swarms.Basic.Count)],
+        };
+
+    [Fact]
+    public void Default_search_runs_every_declared_swarm_and_finds_no_violation()
+    {
+        var declared = typeof(Swarm)
+            .Assembly.GetTypes()
+            .SelectMany(type => type.GetProperties(BindingFlags.Public | BindingFlags.Static))
+            .Where(property => property.PropertyType == typeof(Swarm))
+            .Select(property => ((Swarm)property.GetValue(null)!).Name)
+            .ToHashSet();
+        for (var seed = 0; seed < Swarms.All.Count; seed++)
+        {
+            var result = new Simulation((ulong)seed).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            declared.Remove(result.Simulation.Swarm.Name);
+        }
+        Assert.Empty(declared);
     }
 
     // Detects nondeterminism from per-process hash codes, and from state that leaks from one run into the next.
@@ -36,7 +65,7 @@ public sealed class SimulationTests
     {
         var command = Command.Dotnet(typeof(Simulation).Assembly.Location, "--traces", $"{seeds}");
         var running = Command.RunAsync(command, maxDuration: TimeSpan.FromMinutes(10));
-        var traces = SimulationProgram.GetTraces(Swarms.Named.Reverse(), seeds).Order().ToList();
+        var traces = SimulationProgram.GetTraces(Swarms.All.Reverse(), seeds).Order().ToList();
         var other = await running;
         Assert.True(other.ExitCode == 0, other.Errors);
         Assert.Equal(traces, other.Output.Split(Environment.NewLine, StringSplitOptions.RemoveEmptyEntries).Order());
@@ -48,7 +77,10 @@ public sealed class SimulationTests
         var traces = new HashSet<ulong>();
         for (var seed = 0ul; seed < 100; seed++)
         {
-            var (first, replay) = (new Simulation(seed), new Simulation(seed) { Log = [] });
+            var (first, replay) = (
+                new Simulation(seed, GetBasicSwarm(seed)),
+                new Simulation(seed, GetBasicSwarm(seed)) { Log = [] }
+            );
             first.Run();
             replay.Run();
             Assert.Equal((first.TraceHash, first.EventCount, first.NowMs), (replay.TraceHash, replay.EventCount, replay.NowMs));
@@ -62,7 +94,7 @@ public sealed class SimulationTests
         var (done, unknown, issuedAfterFaults, recovered, unaccepted, expired) = (0, 0, 0, 0, 0, 0);
         for (var seed = 0ul; seed < 400; seed++)
         {
-            var simulation = new Simulation(seed);
+            var simulation = new Simulation(seed, GetBasicSwarm(seed));
             simulation.Run();
             done += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.Model.ResultKind.Done);
             unknown += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.Model.ResultKind.Unknown);
@@ -204,7 +236,7 @@ public sealed class SimulationTests
         var mutant = Mutant.GetByName("RetryIgnoresDedupWatermark");
         var result = Enumerable
             .Range(0, 1000)
-            .Select(s => mutant.Run((ulong)s))
+            .Select(s => mutant.Run((ulong)s, GetBasicSwarm((ulong)s)))
             .First(r => r.Failure == FailureKind.NotLinearizable);
         var report = result.Report();
         Assert.Contains($"scripts/sim.sh --seed {result.Simulation.Seed}", report, StringComparison.Ordinal);

@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Storage;
+using Firecloud.Storage.Records;
 using Firecloud.TestSupport.Data;
 using Xunit;
 

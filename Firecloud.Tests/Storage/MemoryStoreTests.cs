@@ -3,6 +3,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
+using Firecloud.Storage.Records;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;

@@ -1,6 +1,6 @@
 // Compares SortedKeySet with a SortedSet while the set repeatedly grows to many blocks and shrinks to none.
 using Firecloud.Protocol.Model;
-using Firecloud.Storage;
+using Firecloud.Storage.Records;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

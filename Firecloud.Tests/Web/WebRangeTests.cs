@@ -87,6 +87,15 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [Fact]
     public async Task Limit_bounds_the_work_of_RESP_and_HTTP_requests_when_the_range_holds_many_tombstones()
     {
+        // On a slow machine, the shared cluster would purge the tombstones during the test.
+        var servers = new RangeServerFixture { Settings = "firecloud.advanced.coordinator.tombstone-purge-delay = 10 m" };
+        await servers.InitializeAsync();
+        await using (servers.Cluster)
+            await new WebRangeTests(servers).AssertTombstonesCountTowardLimitAsync();
+    }
+
+    private async Task AssertTombstonesCountTowardLimitAsync()
+    {
         await using var client = await fixture.ResetAsync("zz:live");
         foreach (var keys in Enumerable.Range(0, 9000).Chunk(1000))
             await client.PipelineAsync([.. keys.Select(i => new[] { "SET", $"zz:{i}", "v" })]);

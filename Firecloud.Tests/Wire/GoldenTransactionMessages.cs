@@ -48,7 +48,7 @@ internal static class GoldenTransactionMessages
             ),
             (
                 "reply: read version",
-                new ReplyBatch(2, [reply with { Outcome = Outcome.Applied, AssignedVersion = version, Number = 6 }]),
+                new ReplyBatch(2, [reply with { Outcome = Outcome.Applied, AssignedVersion = version, OwnerWallMs = 6 }]),
                 $"{Replies} 01 070000000000000009 01 00 00 00 81 {Version} 00 00 0C"
             ),
             (

@@ -13,11 +13,17 @@ namespace Firecloud.Transport.Links;
 /// <param name="settings">The transport settings, which list the cluster members.</param>
 internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
+    public const string NoResponseRemedy =
+        "Check that the peer is running, that its UDP port is reachable, and that it uses the same secret.";
+
     /// <summary>The failure detection timeout multiplier at which a CPU starvation warning is logged.</summary>
     private const int StarvedMultiplier = 8;
 
     private const long RelayWarningMarginUs = 1_000_000;
+    private const int MaxReportedPeers = 1000;
 
+    // The peers that were logged as unreachable. A peer that returns stays in the set, because OnUnreachable always logs.
+    private readonly HashSet<(string? Host, int? Port)> _reportedPeers = [];
     private readonly RelayWarnings _relayWarnings = new(settings.Routes.HoldDownUs + RelayWarningMarginUs);
     private bool _isStarvationLogged;
     private long _internalErrors;
@@ -49,15 +55,24 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         if (_isStopped)
             return;
         PeerDirectory.For(system).SetReachable(change.Peer, false);
+        TryMarkReported(change.Peer);
         const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SilentMs:0} ms.";
-        var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
-        // Log a client disconnect at the Info level. Such disconnects are routine, because every CLI command connects as a
-        // short-lived client.
-        if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))
-            log.Info(Template, peer, silentMs);
+        if (IsOutageRoutine(change.Peer))
+            log.Info(Template, change.Peer, change.SilentFor.TotalMilliseconds);
         else
-            log.Warning(Template, peer, silentMs);
+            log.Warning(Template, change.Peer, change.SilentFor.TotalMilliseconds);
         system.EventStream.Publish(change);
+    }
+
+    /// <summary>Logs that a peer does not respond to a connection attempt, unless the peer was already reported.</summary>
+    public void OnConnectTimeout(Address peer)
+    {
+        if (_isStopped || !TryMarkReported(peer))
+            return;
+        if (IsOutageRoutine(peer))
+            log.Info("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
+        else
+            log.Warning("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
     }
 
     public void OnSuspicion(PeerSuspected change)
@@ -108,4 +123,18 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             context
         );
     }
+
+    private bool TryMarkReported(Address peer)
+    {
+        lock (_reportedPeers)
+        {
+            if (_reportedPeers.Count >= MaxReportedPeers)
+                _reportedPeers.Clear();
+            return _reportedPeers.Add((peer.Host, peer.Port));
+        }
+    }
+
+    // Client disconnects are routine, because every CLI command connects as a short-lived client.
+    private bool IsOutageRoutine(Address peer) =>
+        settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}");
 }

@@ -89,14 +89,10 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
             if (nowUs < pending.DeadlineUs)
                 continue;
             _pending.RemoveAt(i);
+            node.Events.OnConnectTimeout(pending.Remote);
             // Fail the request before closing the association, because closing would report a rejection by the peer instead of a
             // timeout.
-            Fail(
-                pending,
-                $"no response within {UdpSettings.ConnectTimeoutUs / 1_000} ms. Check that the peer is running, "
-                    + "that its UDP port is reachable, "
-                    + "and that it uses the same secret."
-            );
+            Fail(pending, $"no response within {UdpSettings.ConnectTimeoutUs / 1_000} ms. {PeerEventPublisher.NoResponseRemedy}");
             if (pending.Association is { } timedOut)
                 timedOut.Session.Close(timedOut, nowUs);
         }

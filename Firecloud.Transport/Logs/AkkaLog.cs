@@ -39,10 +39,10 @@ internal class AkkaLog(LogWriter writer) : MinimalLogger
     /// <param name="suffix">A suffix that reports the number of suppressed duplicates, or an empty string.</param>
     protected virtual void Write(LogEvent logEvent, string suffix) => writer.Write($"{logEvent}{suffix}");
 
-    // Suppress duplicate messages from Akka.Remote, which logs four messages every three seconds while a member is down.
+    // Suppress duplicate messages from Akka.Remote, which repeats a connection error with every attempt.
     private string? GetSuffixOrSuppress(LogEvent logEvent)
     {
-        if (logEvent.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
+        if (!IsFromAkkaRemote(logEvent))
             return "";
         return _duplicates.Admit($"{logEvent.Message}", TimeProvider.System.MonotonicMs())?.Suppressed switch
         {
@@ -51,6 +51,11 @@ internal class AkkaLog(LogWriter writer) : MinimalLogger
             var suppressedCount => $" ({suppressedCount} duplicate messages suppressed)",
         };
     }
+
+    // The endpoint manager logs under the name "remoting" instead of under its class.
+    private static bool IsFromAkkaRemote(LogEvent logEvent) =>
+        logEvent.LogSource.StartsWith("remoting", StringComparison.Ordinal)
+        || logEvent.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) == true;
 }
 
 /// <summary>Writes Akka's log to standard error, because the standard output of a client belongs to the application.</summary>

@@ -28,6 +28,7 @@ internal static class HoconValidator
             {
                 if (first == '{')
                     throw SyntaxError(
+                        file,
                         line,
                         "the text after the outermost '}' would be ignored. Move the text inside the braces."
                     );
@@ -47,32 +48,21 @@ internal static class HoconValidator
                 case '"':
                     var length = rest.StartsWith("\"\"\"") ? 3 + LengthUntil(rest[3..], "\"\"\"") + 3 : QuotedStringLength(rest);
                     if (!rest.StartsWith("\"\"\"") && HasUnescapedBackslash(rest[..length]))
-                        throw SyntaxError(line, BackslashError);
+                        throw SyntaxError(file, line, BackslashError);
                     line += rest[..Math.Min(length, rest.Length)].Count('\n');
                     index += length - 1;
                     break;
                 case '$' when rest.StartsWith("${?"):
                     throw SyntaxError(
+                        file,
                         line,
                         $"{Secrets.Redact(rest[..Math.Min(LengthUntil(rest, "\n"), LengthUntil(rest, "}") + 1)].ToString())} is not supported, because optional substitutions and environment "
                             + "variables are not available. Specify the value, or use ${path} to refer to another setting."
                     );
-                // Reject these characters when they appear unquoted in a list, because Akka's parser would loop on them until it
-                // runs out of memory.
-                case '$' when !rest.StartsWith("${") && open.TryPeek(out var list) && list.Closing == ']':
-                case ':'
-                or '='
-                or '`'
-                or '^'
-                or '?'
-                or '!'
-                or '@'
-                or '*'
-                or '&'
-                or '\\' when open.TryPeek(out var inner) && inner.Closing == ']':
-                    throw SyntaxError(line, $"a list item that contains '{text[index]}' must be written in double quotes.");
+                case var _ when NeedsQuotesInList(rest) && open.TryPeek(out var inner) && inner.Closing == ']':
+                    throw SyntaxError(file, line, $"a list item that contains '{text[index]}' must be written in double quotes.");
                 case '\\':
-                    throw SyntaxError(line, BackslashError);
+                    throw SyntaxError(file, line, BackslashError);
                 case '{':
                     open.Push(('}', line));
                     break;
@@ -80,23 +70,16 @@ internal static class HoconValidator
                     open.Push((']', line));
                     break;
                 case '}' or ']':
-                    if (!open.TryPop(out var last))
-                        throw SyntaxError(line, $"unexpected '{text[index]}' without a matching opening bracket.");
-                    if (last.Closing != text[index])
-                        throw SyntaxError(
-                            line,
-                            $"found '{text[index]}', but expected '{last.Closing}' to close the bracket on line {last.Line}."
-                        );
+                    CloseBracket(open, text[index], file, line);
                     break;
             }
         }
         if (open.TryPop(out var missing))
             throw SyntaxError(
+                file,
                 missing.Line,
                 $"the bracket opened on this line is never closed. Add the missing '{missing.Closing}'."
             );
-
-        ConfigurationException SyntaxError(int lineNumber, string message) => new($"{file}, line {lineNumber}: {message}");
     }
 
     /// <summary>
@@ -116,6 +99,25 @@ internal static class HoconValidator
                     + "Write its settings in place, or include them from a file."
             );
         }
+    }
+
+    private static ConfigurationException SyntaxError(string file, int line, string message) =>
+        new($"{file}, line {line}: {message}");
+
+    // If one of these characters appears unquoted in a list, Akka's parser loops until it runs out of memory.
+    private static bool NeedsQuotesInList(ReadOnlySpan<char> text) =>
+        text[0] == '$' ? !text.StartsWith("${") : text[0] is ':' or '=' or '`' or '^' or '?' or '!' or '@' or '*' or '&' or '\\';
+
+    private static void CloseBracket(Stack<(char Closing, int Line)> open, char bracket, string file, int line)
+    {
+        if (!open.TryPop(out var last))
+            throw SyntaxError(file, line, $"unexpected '{bracket}' without a matching opening bracket.");
+        if (last.Closing != bracket)
+            throw SyntaxError(
+                file,
+                line,
+                $"found '{bracket}', but expected '{last.Closing}' to close the bracket on line {last.Line}."
+            );
     }
 
     private static IEnumerable<HoconSubstitution> StandaloneSubstitutions(HoconValue value)

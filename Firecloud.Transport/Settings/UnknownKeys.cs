@@ -50,8 +50,8 @@ internal static class UnknownKeys
     // Quotes a key that contains a dot, a comma or a space, such as a .NET type name.
     private static string QuoteIfNeeded(string key) => key.AsSpan().ContainsAny("., ") ? $"\"{key}\"" : key;
 
-    // Computes the Levenshtein edit distance, keeping only two rows of the matrix.
-    private static int EditDistance(string left, string right)
+    /// <summary>Computes the Levenshtein edit distance, keeping only two rows of the matrix.</summary>
+    public static int EditDistance(string left, string right)
     {
         var previousRow = Enumerable.Range(0, right.Length + 1).ToArray();
         for (var i = 1; i <= left.Length; i++)

@@ -26,11 +26,9 @@ internal static partial class ReferencePage
 
             ## Swarms
 
-            A run without `--swarm` uses one of the default swarms.
-
-            | Swarm | Default | Focus |
-            | --- | --- | --- |
-            {string.Join('\n', Swarms.Named.Select(FormatRow))}
+            | Swarm | Focus |
+            | --- | --- |
+            {string.Join('\n', Swarms.All.Select(FormatRow))}
 
             ## State invariants
 
@@ -55,7 +53,7 @@ internal static partial class ReferencePage
             .SelectMany(type => type.GetProperties(BindingFlags.Public | BindingFlags.Static))
             .First(p => p.PropertyType == typeof(Swarm) && ReferenceEquals(p.GetValue(null), swarm));
         var focus = SwarmPreamble().Replace(GetSummary($"P:{property.DeclaringType}.{property.Name}"), "");
-        return $"| `{swarm.Name}` | {(Swarms.All.Contains(swarm) ? "yes" : "no")} | {char.ToUpperInvariant(focus[0])}{focus[1..]} |";
+        return $"| `{swarm.Name}` | {char.ToUpperInvariant(focus[0])}{focus[1..]} |";
     }
 
     private static string FormatRow(StateInvariant invariant) =>

@@ -67,7 +67,7 @@ internal static class SimulationProgram
 
     private static int PrintTraces(ulong seeds)
     {
-        foreach (var line in GetTraces(Swarms.Named, seeds))
+        foreach (var line in GetTraces(Swarms.All, seeds))
             Console.WriteLine(line);
         return 0;
     }

@@ -30,27 +30,9 @@ internal static class CellCommands
     /// <param name="json">The option that selects JSON output.</param>
     public static Command Create(Option<string[]> nodes, Option<bool> json)
     {
-        var spares = new Argument<string[]>("SPARE")
-        {
-            Description =
-                "The addresses (host:port) of four spares, starting with the master. By default, the command selects them.",
-            Arity = ArgumentArity.ZeroOrMore,
-        };
-        spares.Validators.Add(result =>
-        {
-            foreach (var token in result.Tokens)
-            {
-                if (HostPort.ParseOrGetError(token.Value, out _, out _) is { } error)
-                    result.AddError(error);
-            }
-        });
+        var spares = CreateSparesArgument();
         var force = new Option<bool>("--force") { Description = "Add the cell even if the failure of one zone would stop it." };
-        var number = new Argument<int>("CELL") { Description = "The number of the cell, as printed by 'firecloud cell list'." };
-        number.Validators.Add(result =>
-        {
-            if (result.Tokens is [{ Value: var text }] && !ushort.TryParse(text, CultureInfo.InvariantCulture, out _))
-                result.AddError($"'{text}' is not a valid cell number. Specify 0 to {ushort.MaxValue}.");
-        });
+        var number = CreateNumberArgument();
         var onlyCell = new Option<bool>("--only-cell")
         {
             Description = "Confirm that the cluster has no cell other than cell 0, not even one that is down.",
@@ -117,6 +99,36 @@ internal static class CellCommands
             );
             return command;
         }
+    }
+
+    private static Argument<string[]> CreateSparesArgument()
+    {
+        var spares = new Argument<string[]>("SPARE")
+        {
+            Description =
+                "The addresses (host:port) of four spares, starting with the master. By default, the command selects them.",
+            Arity = ArgumentArity.ZeroOrMore,
+        };
+        spares.Validators.Add(result =>
+        {
+            foreach (var token in result.Tokens)
+            {
+                if (HostPort.ParseOrGetError(token.Value, out _, out _) is { } error)
+                    result.AddError(error);
+            }
+        });
+        return spares;
+    }
+
+    private static Argument<int> CreateNumberArgument()
+    {
+        var number = new Argument<int>("CELL") { Description = "The number of the cell, as printed by 'firecloud cell list'." };
+        number.Validators.Add(result =>
+        {
+            if (result.Tokens is [{ Value: var text }] && !ushort.TryParse(text, CultureInfo.InvariantCulture, out _))
+                result.AddError($"'{text}' is not a valid cell number. Specify 0 to {ushort.MaxValue}.");
+        });
+        return number;
     }
 
     private static CellRequest PlanAddition(CellOverview cluster, string[] spares, bool isForced)

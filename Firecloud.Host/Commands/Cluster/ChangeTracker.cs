@@ -40,13 +40,13 @@ internal static class ChangeTracker
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan NoReportTimeout = TimeSpan.FromSeconds(30);
 
-    public static Option<int> WaitOption { get; } =
-        NumberOption.Create(
+    public static Option<Duration> WaitOption { get; } =
+        DurationOption.Create(
             "--wait",
-            "The time to wait for the change to complete before exiting with code 4, in seconds",
-            1,
-            604_800,
-            defaultValue: 86_400
+            "The time to wait for the change to complete before exiting with code 4",
+            min: TimeSpan.FromSeconds(1),
+            max: TimeSpan.FromDays(7),
+            defaultValue: TimeSpan.FromDays(1)
         );
 
     /// <summary>
@@ -169,7 +169,7 @@ internal static class ChangeTracker
         async Task<T> RepeatAsync(Action<string> showProgress)
         {
             using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-            deadline.CancelAfter(TimeSpan.FromSeconds(parseResult.GetValue(WaitOption)));
+            deadline.CancelAfter(parseResult.GetValue(WaitOption).Value);
             var (sinceLastReport, lastState) = (Stopwatch.StartNew(), "accepted");
             try
             {

@@ -35,7 +35,10 @@ internal static class MemberCommands
 
     /// <param name="nodes">The option that specifies the nodes to contact. One responding node is sufficient.</param>
     /// <param name="json">The option that selects JSON output.</param>
-    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json)
+    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
+        [CreateMemberCommand(nodes, json), CreateMasterCommand(nodes, json)];
+
+    private static Command CreateMemberCommand(Option<string[]> nodes, Option<bool> json)
     {
         var oldAddress = CreateAddressArgument("old", "The current address of the member");
         var newMemberAddress = CreateAddressArgument(
@@ -46,6 +49,91 @@ internal static class MemberCommands
             "new",
             "The new address of the member, which must be started there with its existing data directory before or after this command"
         );
+        var votes = CreateVotesOption();
+        return new Command("member", "List or change the members of a running cluster.")
+        {
+            Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ =>
+                null
+            ),
+            CreateChangeCommand(
+                "replace",
+                "Replace a member with a new machine, which takes over the member's slot and votes.",
+                [oldAddress, newMemberAddress],
+                [],
+                nodes,
+                json,
+                r => new MemberRequest(MembershipCommand.Replace, r.GetValue(oldAddress)!, r.GetValue(newMemberAddress)!)
+            ),
+            CreateChangeCommand(
+                "address",
+                "Update the address of a member.",
+                [oldAddress, newAddress],
+                [],
+                nodes,
+                json,
+                r => new MemberRequest(MembershipCommand.Move, r.GetValue(oldAddress)!, r.GetValue(newAddress)!)
+            ),
+            CreateChangeCommand(
+                "add",
+                "Add a member to the cluster.",
+                [newMemberAddress],
+                [votes],
+                nodes,
+                json,
+                r => new MemberRequest(MembershipCommand.Add, "", r.GetValue(newMemberAddress)!, r.GetValue(votes))
+            ),
+            CreateChangeCommand(
+                "remove",
+                "Remove a member from the cluster. The removed node shuts down.",
+                [oldAddress],
+                [],
+                nodes,
+                json,
+                r => new MemberRequest(MembershipCommand.Remove, r.GetValue(oldAddress)!, "")
+            ),
+            CreateChangeCommand(
+                "abort",
+                "Abort the membership change in progress. Completed steps are not rolled back.",
+                [],
+                [],
+                nodes,
+                json,
+                _ => new MemberRequest(MembershipCommand.Abort, "", "")
+            ),
+        };
+    }
+
+    private static Command CreateMasterCommand(Option<string[]> nodes, Option<bool> json)
+    {
+        var newMaster = CreateAddressArgument("to", "The address of the member that becomes the master");
+        var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
+        master.Subcommands.Add(
+            CreateChangeCommand(
+                "move",
+                "Make another member the master by swapping its votes with those of the current master.",
+                [newMaster],
+                [],
+                nodes,
+                json,
+                r => new MemberRequest(MembershipCommand.MoveMaster, r.GetValue(newMaster)!, "")
+            )
+        );
+        return master;
+    }
+
+    private static Command CreateChangeCommand(
+        string name,
+        string description,
+        Argument[] arguments,
+        Option[] options,
+        Option<string[]> nodes,
+        Option<bool> json,
+        Func<ParseResult, MemberRequest> request
+    ) =>
+        Create(name, description, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption], nodes, json, request);
+
+    private static Option<int> CreateVotesOption()
+    {
         var votes = new Option<int>("--votes")
         {
             Description = "The number of votes of the new member (0 to 100).",
@@ -56,84 +144,7 @@ internal static class MemberCommands
             if (r.GetValueOrDefault<int>() is < 0 or > 100)
                 r.AddError($"--votes {r.GetValueOrDefault<int>()} is out of range. Specify 0 to 100.");
         });
-        var member = new Command("member", "List or change the members of a running cluster.");
-        member.Subcommands.Add(
-            Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ => null)
-        );
-        member.Subcommands.Add(
-            CreateChangeCommand(
-                "replace",
-                "Replace a member with a new machine, which takes over the member's slot and votes.",
-                [oldAddress, newMemberAddress],
-                [],
-                r => new MemberRequest(MembershipCommand.Replace, r.GetValue(oldAddress)!, r.GetValue(newMemberAddress)!)
-            )
-        );
-        member.Subcommands.Add(
-            CreateChangeCommand(
-                "address",
-                "Update the address of a member.",
-                [oldAddress, newAddress],
-                [],
-                r => new MemberRequest(MembershipCommand.Move, r.GetValue(oldAddress)!, r.GetValue(newAddress)!)
-            )
-        );
-        member.Subcommands.Add(
-            CreateChangeCommand("add", "Add a member to the cluster.", [newMemberAddress], [votes], r => new MemberRequest(
-                MembershipCommand.Add,
-                "",
-                r.GetValue(newMemberAddress)!,
-                r.GetValue(votes)
-            ))
-        );
-        member.Subcommands.Add(
-            CreateChangeCommand(
-                "remove",
-                "Remove a member from the cluster. The removed node shuts down.",
-                [oldAddress],
-                [],
-                r => new MemberRequest(MembershipCommand.Remove, r.GetValue(oldAddress)!, "")
-            )
-        );
-        member.Subcommands.Add(
-            CreateChangeCommand(
-                "abort",
-                "Abort the membership change in progress. Completed steps are not rolled back.",
-                [],
-                [],
-                _ => new MemberRequest(MembershipCommand.Abort, "", "")
-            )
-        );
-        yield return member;
-        var newMaster = CreateAddressArgument("to", "The address of the member that becomes the master");
-        var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
-        master.Subcommands.Add(
-            CreateChangeCommand(
-                "move",
-                "Make another member the master by swapping its votes with those of the current master.",
-                [newMaster],
-                [],
-                r => new MemberRequest(MembershipCommand.MoveMaster, r.GetValue(newMaster)!, "")
-            )
-        );
-        yield return master;
-
-        Command CreateChangeCommand(
-            string name,
-            string description,
-            Argument[] arguments,
-            Option[] options,
-            Func<ParseResult, MemberRequest> request
-        ) =>
-            Create(
-                name,
-                description,
-                arguments,
-                [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption],
-                nodes,
-                json,
-                request
-            );
+        return votes;
     }
 
     private static Argument<string> CreateAddressArgument(string name, string description)

@@ -16,7 +16,7 @@ internal static class StatusCommand
         Description = "Refresh the status every second until interrupted with Ctrl+C.",
     };
 
-    public static Command Create(Option<string[]> nodes, Option<bool> json, Option<int> timeout)
+    public static Command Create(Option<string[]> nodes, Option<bool> json, Option<Duration> timeout)
     {
         var command = new Command("status", "Print the status of all members. Exits with code 1 if any member is unhealthy.");
         command.Options.Add(nodes);
@@ -27,7 +27,7 @@ internal static class StatusCommand
         command.SetAction(
             (parseResult, cancellationToken) =>
             {
-                var requestTimeout = TimeSpan.FromMilliseconds(parseResult.GetValue(timeout));
+                var requestTimeout = parseResult.GetValue(timeout).Value;
                 var options = SecretOptions.ApplyTo(
                     parseResult,
                     new FirecloudClientOptions { ConnectTimeout = requestTimeout, OperationTimeout = requestTimeout }

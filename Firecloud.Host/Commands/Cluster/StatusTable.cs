@@ -58,7 +58,7 @@ internal static class StatusTable
             AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Address}: {fault.Problem}[/]");
         foreach (var status in nodes.Select(node => node.Status).OfType<NodeStatus>())
         {
-            string[] backlogs = [.. Backlog.All.Where(b => b.GetAmount(status) > 0).Select(b => b.Describe(status))];
+            var backlogs = Backlog.DescribeSignificant(status);
             if (backlogs.Length > 0)
                 AnsiConsole.WriteLine($"Backlog of {status.Address}: {string.Join("; ", backlogs)}.");
         }

@@ -1,6 +1,4 @@
 using System.CommandLine;
-using System.CommandLine.Parsing;
-using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Client.Keys;
 using Firecloud.Host.Options;
@@ -11,13 +9,13 @@ namespace Firecloud.Host.Commands.Data;
 /// <summary>Defines the commands on a single key, such as <c>get</c>, <c>put</c> and <c>cas</c>.</summary>
 internal static class KeyCommands
 {
-    private static readonly Option<Expiry> TimeToLiveOption = new("--ttl")
-    {
-        Description = "The time after which the key expires. By default, the key never expires.",
-        HelpName = "SECONDS",
-        Arity = ArgumentArity.ExactlyOne,
-        CustomParser = ParseTimeToLive,
-    };
+    private static readonly Option<Duration> TimeToLiveOption = DurationOption.Create(
+        "--ttl",
+        "Let the key expire after this time instead of keeping it indefinitely",
+        min: TimeSpan.FromMilliseconds(1),
+        max: TimeSpan.FromSeconds(1_000_000_000),
+        defaultValue: null
+    );
 
     public static Command CreateGet()
     {
@@ -59,7 +57,7 @@ internal static class KeyCommands
                         KeyValueArguments.GetKey(parseResult, key),
                         (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value
                     );
-                    var expiry = parseResult.GetValue(TimeToLiveOption);
+                    var expiry = GetExpiry(parseResult);
                     return parseResult.GetValue(printPrevious)
                         ? Printer.PrintPutResult(
                             await client.GetAndPutAsync(name, newValue, expiry, cancellationToken),
@@ -138,7 +136,7 @@ internal static class KeyCommands
                         await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
                     );
                     var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
-                    var expiry = parseResult.GetValue(TimeToLiveOption);
+                    var expiry = GetExpiry(parseResult);
                     var swapResult = await (
                         (parseResult.GetValue(expected), newValue) switch
                         {
@@ -214,18 +212,6 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Expiry ParseTimeToLive(ArgumentResult result)
-    {
-        const int MaxSeconds = 1_000_000_000;
-        var text = result.Tokens[0].Value;
-        if (
-            decimal.TryParse(text, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var seconds)
-            && seconds is >= 0.001m and <= MaxSeconds
-        )
-            return Expiry.After(TimeSpan.FromMilliseconds((long)(seconds * 1000)));
-        result.AddError(
-            $"--ttl {text} is not valid. Specify a number of seconds from 0.001 to {MaxSeconds} without a unit, such as --ttl 30."
-        );
-        return default;
-    }
+    private static Expiry GetExpiry(ParseResult parseResult) =>
+        parseResult.GetResult(TimeToLiveOption) is null ? default : Expiry.After(parseResult.GetValue(TimeToLiveOption).Value);
 }

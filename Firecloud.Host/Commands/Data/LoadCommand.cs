@@ -17,7 +17,13 @@ internal static class LoadCommand
 
     public static Command Create()
     {
-        var seconds = NumberOption.Create("--seconds", "The duration of the test in seconds", 1, 3600, defaultValue: 10);
+        var seconds = DurationOption.Create(
+            "--seconds",
+            "The duration of the test",
+            min: TimeSpan.FromSeconds(1),
+            max: TimeSpan.FromHours(1),
+            defaultValue: TimeSpan.FromSeconds(10)
+        );
         var callers = NumberOption.Create("--callers", "The number of concurrent requests", 1, 4096, defaultValue: 64);
         var bytes = NumberOption.Create("--bytes", "The value size in bytes", 0, 1 << 20, defaultValue: 100);
         var command = ClientCommands.AddConnectionOptions(
@@ -31,7 +37,7 @@ internal static class LoadCommand
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
                     var value = new byte[parseResult.GetValue(bytes)];
-                    var duration = TimeSpan.FromSeconds(parseResult.GetValue(seconds) / 2.0);
+                    var duration = parseResult.GetValue(seconds).Value / 2;
                     var expiry = Expiry.After(duration + KeyRetention);
                     var mayHaveWritten = false;
                     var allSucceeded = await MeasureAsync("put", PutAsync);

@@ -27,25 +27,31 @@ internal static class LockCommand
                 $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
             Arity = ArgumentArity.OneOrMore,
         };
-        var wait = NumberOption.Create("--wait", "The time to wait for the lock, in seconds", 0, 86_400, defaultValue: 86_400);
-        var lease = NumberOption.Create(
-            "--lease",
-            "The time after which the lock expires if this process stops renewing it, in seconds",
-            1,
-            3600,
-            defaultValue: 15
+        var wait = DurationOption.Create(
+            "--wait",
+            "The time to wait for the lock",
+            min: TimeSpan.Zero,
+            max: TimeSpan.FromDays(1),
+            defaultValue: TimeSpan.FromDays(1)
         );
-        var grace = NumberOption.Create(
+        var lease = DurationOption.Create(
+            "--lease",
+            "The time after which the lock expires if this process stops renewing it",
+            min: TimeSpan.FromSeconds(1),
+            max: TimeSpan.FromHours(1),
+            defaultValue: TimeSpan.FromSeconds(15)
+        );
+        var grace = DurationOption.Create(
             "--grace",
-            "The time between a termination signal and SIGKILL, in seconds",
-            0,
-            86_400,
-            defaultValue: 10
+            "The time between a termination signal and SIGKILL",
+            min: TimeSpan.Zero,
+            max: TimeSpan.FromDays(1),
+            defaultValue: TimeSpan.FromSeconds(10)
         );
         var command = ClientCommands.AddConnectionOptions(
             new Command(
                 Name,
-                "Run a command while holding a lock, for example: firecloud lock nightly -- ./report.sh. The lock is released after all processes of the "
+                "Run a command while holding a lock. Example: firecloud lock nightly -- ./report.sh. The lock is released after all processes of the "
                     + "command have exited. If the lock is lost, the processes are killed. Exits with the exit code of the command, or with 1 if another client holds "
                     + "the lock, 4 if the lock was lost, 126 if the command cannot be executed, or 127 if the command is not found."
             )
@@ -73,15 +79,15 @@ internal static class LockCommand
                 }
                 var options = new LockOptions
                 {
-                    Wait = TimeSpan.FromSeconds(parseResult.GetValue(wait)),
-                    Lease = TimeSpan.FromSeconds(parseResult.GetValue(lease)),
+                    Wait = parseResult.GetValue(wait).Value,
+                    Lease = parseResult.GetValue(lease).Value,
                 };
                 return await ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
                     await using var heldLock = await client.TryLockAsync(parseResult.GetValue(name)!, options, cancellationToken);
                     return heldLock is null
                         ? Fail("held", "The lock is held by another client.", ExitCodes.NegativeResult)
-                        : await RunAsync(path, commandLine, heldLock, TimeSpan.FromSeconds(parseResult.GetValue(grace)));
+                        : await RunAsync(path, commandLine, heldLock, parseResult.GetValue(grace).Value);
                 });
             }
         );

@@ -48,7 +48,7 @@ internal sealed record TransactionStep
 
     /// <summary>
     /// Creates an operation that reads a key at its owner. The result's <see cref="OperationResult.Chosen"/> is the read version,
-    /// which every later write exceeds, and its <see cref="OperationResult.Number"/> is the owner's wall-clock time.
+    /// which every later write exceeds, and its <see cref="OperationResult.OwnerWallMs"/> is the owner's wall-clock time.
     /// </summary>
     public static Operation CreatePeek(long waitPriority) =>
         new()

@@ -107,12 +107,7 @@ internal sealed class KeyTransaction
         if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
             (_record, _expiry, ChangedTree) = (Record.None, ExpiryRule.None, null);
         var before = _record;
-        var decision = operation.IsRead
-            ? Decision.NoChange(Outcome.Applied) with
-            {
-                Number = operation.IsGet ? 0 : wallMs,
-            }
-            : operation.Decide(before, maxValueBytes, wallMs);
+        var decision = operation.IsRead ? Decision.NoChange(Outcome.Applied) : operation.Decide(before, maxValueBytes, wallMs);
         if (decision.Writes)
         {
             HasChanges |= before.Value is not null || decision.Value is not null;
@@ -126,7 +121,7 @@ internal sealed class KeyTransaction
             !isValueKnown ? Record.None
             : returnsNew ? _record
             : before;
-        return new OperationResult(ResultKind.Done)
+        var result = new OperationResult(ResultKind.Done)
         {
             Outcome = decision.Outcome,
             Value = isValueKnown && !returnsNew ? decision.Removed ?? before.Value : returned.Value,
@@ -136,6 +131,8 @@ internal sealed class KeyTransaction
             ExpiresAt = operation.ReturnsExpiry ? _record.ExpiresAt : 0,
             LeaseMs = operation.ReturnsExpiry ? _record.LeaseMs : 0,
         };
+        var returnsTime = operation.IsRead && !operation.IsGet;
+        return returnsTime ? result with { OwnerWallMs = wallMs } : result;
     }
 
     private void UpdateExpiry(Operation operation)

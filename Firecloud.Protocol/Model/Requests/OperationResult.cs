@@ -83,6 +83,16 @@ internal readonly record struct OperationResult(ResultKind Kind)
     public long Number { get; init; }
 
     /// <summary>
+    /// Gets the shard owner's wall-clock time when it read the key, in Unix milliseconds. Valid only for a Lock or Peek
+    /// operation. Those operations have no numeric result, so the time shares the storage of <see cref="Number"/>.
+    /// </summary>
+    internal long OwnerWallMs
+    {
+        get => Number;
+        init => Number = value;
+    }
+
+    /// <summary>
     /// Gets the expiration time of the value in Unix milliseconds, if the operation requested it. The time is 0 if there is no
     /// value or the value never expires.
     /// </summary>

@@ -1,5 +1,10 @@
 using System.Collections.Frozen;
 using System.Text;
+using Firecloud.Server.Resp.Commands.Clients;
+using Firecloud.Server.Resp.Commands.Collections;
+using Firecloud.Server.Resp.Commands.Keyspace;
+using Firecloud.Server.Resp.Commands.Node;
+using Firecloud.Server.Resp.Commands.Strings;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 

@@ -10,6 +10,7 @@ using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Commands.Clients;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;

@@ -67,7 +67,8 @@ internal sealed class BlockingPop(CommandCall call)
                 return Responses.Fail(error);
             // Before timing out, try to pop even elements meant for older waiters, because null must mean that the keys were
             // empty.
-            if ((mustPop || mayHaveElements || waiter.IsWoken) && await PopAsync() is { } response)
+            var shouldPop = mustPop || mayHaveElements || waiter.IsWoken;
+            if (shouldPop && await PopAsync() is { } response)
                 return response;
             if (waiter.HasTimedOut)
                 return writer => writer.NullArray();

@@ -78,7 +78,8 @@ internal static class CommandRules
         if (session.Database != 0 && UsesKeys(spec))
             return $"ERR {spec.Name} was refused, because this connection selected database {session.Database}, but Firecloud"
                 + " has only database 0. Send SELECT 0 first.";
-        if (session.Transaction is null || spec.Name != "SELECT" || !call.TryGetInteger(1, out var database) || database == 0)
+        var isQueuedSelect = session.Transaction is not null && spec.Name == "SELECT";
+        if (!isQueuedSelect || !call.TryGetInteger(1, out var database) || database == 0)
             return null;
         var error = RespErrors.NoSuchDatabase(database);
         return RespErrors.IsRaisedByRedis(error) ? null : error;

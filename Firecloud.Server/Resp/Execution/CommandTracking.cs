@@ -12,7 +12,10 @@ internal static class CommandTracking
         if (call.Client.Notifications.Tracking is not { } tracking)
             return;
         var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
-        if (transaction is null ? name is "MULTI" or "CLIENT" && !call.IsRejected : name is not ("EXEC" or "DISCARD"))
+        var keepsCachingDecision = transaction is null
+            ? name is "MULTI" or "CLIENT" && !call.IsRejected
+            : name is not ("EXEC" or "DISCARD");
+        if (keepsCachingDecision)
             return;
         if (!tracking.TakeCachingDecision() || call.IsRejected || name == "DISCARD")
             return;

@@ -137,7 +137,10 @@ internal sealed class PlannedCommand : StoreCommand
         var isLarge = selectedBytes >= MinCompactedBytes;
         var storesElements = isLarge && hasDependentWrite; // Such a command, like SUNIONSTORE, usually returns a count.
         // PUBLISH is never encoded early, because its number of receivers is known only after the commit.
-        if (Publishes || !(IsInExec || storesElements || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
+        if (Publishes)
+            return valueBytes;
+        var encodesEarly = IsInExec || storesElements || (IsLargeAndCheapToEncode(valueBytes) && !isLarge);
+        if (!encodesEarly)
             return valueBytes;
         using (await Call.Account.BeginStepAsync(GetCost(runsHandler: true)))
             return Encode(valueBytes, findsOnlyErrors: isLarge && !storesElements && !Call.Spec.IsExpensive);
@@ -166,8 +169,13 @@ internal sealed class PlannedCommand : StoreCommand
         }
     }
 
-    private StepCost GetCost(bool runsHandler) =>
-        (runsHandler && Call.Spec.IsExpensive) || Call.IsLong ? StepCost.High : StepCost.Normal;
+    private StepCost GetCost(bool runsHandler)
+    {
+        var runsExpensiveHandler = runsHandler && Call.Spec.IsExpensive;
+        return runsExpensiveHandler || Call.IsLong ? StepCost.High : StepCost.Normal;
+    }
+
+    private bool IsLargeAndCheapToEncode(long bytes) => bytes >= MinCompactedBytes && !Call.Spec.IsExpensive;
 
     // Encodes the response before the commit to detect errors early. If a large value yields a short response, as with STRLEN,
     // only the encoded response is kept, so that the value can be freed.
@@ -179,7 +187,8 @@ internal sealed class PlannedCommand : StoreCommand
         var error = encoder.FirstError;
         if (IsInExec && error is not null && !RespErrors.IsRaisedByRedis(error))
             throw new ScriptStoppedException(OperationResult.Refused(RefusalCode.BadRequest, error));
-        if (findsOnlyErrors || encoder.HasPending || (buffer.WrittenCount >= MinCompactedBytes && !Call.Spec.IsExpensive))
+        var encodesAgain = findsOnlyErrors || encoder.HasPending || IsLargeAndCheapToEncode(buffer.WrittenCount);
+        if (encodesAgain)
             return valueBytes;
         var encoded = buffer.WrittenSpan.ToArray();
         _response = writer => writer.Encoded(encoded, error);

@@ -45,7 +45,8 @@ internal sealed class QueuedCommands(IClientContext client)
     private string? GetRejectionReason(CommandCall call)
     {
         var (spec, settings) = (call.Spec, call.Server.Settings);
-        if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup)
+        var isForbidden = spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup;
+        if (isForbidden)
             return $"ERR {spec.Name} is not allowed inside a transaction.";
         // Limit the key arguments, because EXEC creates a request for each, which takes much more memory than the argument.
         _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();

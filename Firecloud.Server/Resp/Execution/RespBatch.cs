@@ -93,7 +93,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (_sampleCount > 0)
             _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
-        if (_calls is not [var only] || !IsDirect(only) || _writeToFence is not null || _expectedBytes >= Reservation.MinBytes)
+        if (_calls is not [var only] || !IsDirect(only) || NeedsFenceOrReservation())
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
         AddDirect(only);
         return _hasEdits || only.FirstRequest!.Operation is CollectionOperation
@@ -171,7 +171,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         var pendingCount = Interlocked.Decrement(ref _pendingCount);
         if (pendingCount > 0 && _sequence is null)
             return;
-        if (pendingCount > 0 && result.Kind == ResultKind.Done && !needsTree && !_isAbandoned)
+        var continuesSequence = pendingCount > 0 && result.Kind == ResultKind.Done && !needsTree && !_isAbandoned;
+        if (continuesSequence)
         {
             Server.Node.Submit(_sequence![^pendingCount]);
             return;
@@ -180,6 +181,10 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         var scheduler = isSmall ? smallBatchScheduler : PipeScheduler.ThreadPool;
         scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
     }
+
+    private bool NeedsFenceOrReservation() => _writeToFence is not null || _expectedBytes >= Reservation.MinBytes;
+
+    private bool IsIndependent(CommandCall call) => _calls.Count == 1 || _useCounts[call.FirstRequest!.Key] == 1;
 
     private static bool IsDirect(CommandCall call) =>
         call.Spec.UsesVersions || call is { Command: null, FirstRequest: { Next: null, CreateOperation: null } };
@@ -216,7 +221,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 needsLock |= Server.HotCollections.Contains(key);
             }
         }
-        if (needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0))
+        var needsTransaction = needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0);
+        if (needsTransaction)
             (call.Command ??= new PlannedCommand(call)).NeedsLock |= needsLock;
     }
 
@@ -259,7 +265,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         var load = _hasWrites ? WriteCostFactor * busyConnections : busyConnections;
         var isFaster = _calls.Count <= MaxShortSequence || load >= Math.Max(MinBusyConnections, _calls.Count / 2);
-        if (!isFaster || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect))
+        var usesTransaction = !isFaster || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
+        if (usesTransaction)
             return _calls;
         _calls.ForEach(AddDirect);
         _sequence = _calls.Count > 1 ? [.. _direct] : null;
@@ -276,7 +283,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         List<CommandCall> remaining = [];
         foreach (var call in _calls)
         {
-            if (IsDirect(call) && (_calls.Count == 1 || _useCounts[call.FirstRequest!.Key] == 1))
+            if (IsDirect(call) && IsIndependent(call))
                 AddDirect(call);
             else
                 remaining.Add(call);

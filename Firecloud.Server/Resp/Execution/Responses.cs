@@ -8,6 +8,16 @@ internal static class Responses
     /// <summary>Returns a response that consists of an error.</summary>
     public static ResponseWriter Fail(string error) => writer => writer.Error(error);
 
+    /// <summary>Creates a response of 1 if the operation was applied, or 0 if it was not.</summary>
+    public static ResponseWriter RespondWithApplied(RespRequest request) =>
+        writer =>
+        {
+            if (request.Failure is { } error)
+                writer.Error(error);
+            else
+                writer.Flag(request.Applied);
+        };
+
     /// <summary>
     /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
     /// Redis error.

@@ -29,20 +29,23 @@ internal static class ScriptRules
         : isReadOnly && call.Spec.Flags.HasFlag(CommandFlags.Write) ? "ERR Write commands are not allowed from read-only scripts."
         : CommandRules.GetRejectionReason(call);
 
+    private static bool IsForbiddenByRedis(CommandCall call) => HasNoScriptFlag(call.Spec) && !IsHelpSubcommand(call);
+
     // These are the supported commands that have the noscript flag in Redis.
-    private static bool IsForbiddenByRedis(CommandCall call) =>
-        (
-            call.Spec.Group is "transactions" or CommandSpec.ScriptingGroup
-            || call.Spec.Name is "AUTH" or "HELLO" or "QUIT" or "RESET" or "CLIENT" or "CONFIG"
-            || call.Spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal)
-        ) && !(call.Spec.Subcommands.Count > 0 && call.Count == 2 && call.Is(1, "HELP"));
+    private static bool HasNoScriptFlag(CommandSpec spec) =>
+        spec.Group is "transactions" or CommandSpec.ScriptingGroup
+        || spec.Name is "AUTH" or "HELLO" or "QUIT" or "RESET" or "CLIENT" or "CONFIG"
+        || spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal);
+
+    private static bool IsHelpSubcommand(CommandCall call) =>
+        call.Spec.Subcommands.Count > 0 && call.Count == 2 && call.Is(1, "HELP");
 
     // This is an allowlist of command categories, so that new connection or server commands are forbidden in scripts by default.
     private static bool IsAllowed(CommandCall call) =>
         call.Spec.Plan is not null
         && !call.IsAdmin
-        && (
-            (call.Spec is { RequiredKind: not null } or { Group: "generic" } && !call.Spec.Keys.IsEmpty)
-            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH"
-        );
+        && (IsDataCommand(call.Spec) || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH");
+
+    private static bool IsDataCommand(CommandSpec spec) =>
+        spec is { RequiredKind: not null } or { Group: "generic" } && !spec.Keys.IsEmpty;
 }

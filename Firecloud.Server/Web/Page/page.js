@@ -285,15 +285,15 @@ function showDiagram(routes) {
 
 // ---- Nodes, requests, events ----
 
-// The counters and thresholds are those of Backlog.cs.
+// The counters, thresholds and normal amounts are those of Backlog.cs.
 const BACKLOGS = [
-    ["behind", 100000, "Records behind"],
-    ["expirationLagSeconds", 60, "Expiration lag (s)"],
-    ["tombstones", 1000000, "Tombstones"],
-    ["staleCommitSlots", 10000, "Stale commit slots"],
-    ["recordsToErase", 100000, "Records to erase"],
-    ["garbagePages", 1000000, "Garbage pages"],
-    ["garbagePostponedSeconds", 3600, "Garbage collection postponed (s)"],
+    ["behind", 100000, 0, "Records behind"],
+    ["expirationLagSeconds", 60, 6, "Expiration lag (s)"],
+    ["tombstones", 1000000, 100000, "Tombstones"],
+    ["staleCommitSlots", 10000, 1000, "Stale commit slots"],
+    ["recordsToErase", 100000, 10000, "Records to erase"],
+    ["garbagePages", 1000000, 100000, "Garbage pages"],
+    ["garbagePostponedSeconds", 3600, 360, "Garbage collection postponed (s)"],
 ];
 
 function describeStream({ kind, progress, recordsPerSecond, remainingMs }) {
@@ -320,7 +320,7 @@ function showNodes() {
                 detailRow("Shards owned", s && c.shardsOwned !== undefined
                     ? `${c.shardsOwned} of ${s.scaleOut?.cells.find(cell => cell.id === s.scaleOut.cell)?.shards ?? s.shards}` : null),
                 detailRow("Keys", c.keys?.toLocaleString("en")),
-                ...BACKLOGS.filter(([counter]) => c[counter] > 0).map(([counter, threshold, name]) =>
+                ...BACKLOGS.filter(([counter, , normal]) => c[counter] > normal).map(([counter, threshold, , name]) =>
                     detailRow(name, c[counter].toLocaleString("en"), c[counter] > threshold)),
                 detailRow("Throttled writes", c.throttledWrites ? c.throttledWrites.toLocaleString("en") : null),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),

@@ -181,9 +181,11 @@ internal sealed class BottleneckNetwork
         public void Receive(byte[] datagram)
         {
             var error = DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out var header, out var payload);
-            Assert.Equal(DatagramError.None, error);
+            // Assert.Equal is too slow to call for every datagram.
+            if (error != DatagramError.None)
+                Assert.Fail($"A datagram was rejected: {error}.");
             Assert.True(Session.Receive(header.Number, payload, _mesh.Now));
-            Assert.Equal(0, Session.Counters.Malformed);
+            Assert.True(Session.Counters.Malformed == 0, "The session received a malformed packet.");
         }
 
         public IAssociationSink OnAccepted(Association association) => this;

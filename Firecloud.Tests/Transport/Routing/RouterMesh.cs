@@ -115,7 +115,8 @@ internal sealed class RouterMesh
                 break;
             (current, next, hops) = (next, RelayPolicy.GetNextHop(hops, to), RelayPolicy.GetNextHopsField(hops));
         }
-        Assert.True(visited.Count == visited.Distinct().Count(), "The route visits a node twice.");
+        for (var i = 1; i < visited.Count; i++)
+            Assert.True(visited.IndexOf(visited[i]) == i, "The route visits a node twice.");
         return current == to || next == to
             ? visited
             : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
@@ -148,11 +149,11 @@ internal sealed class RouterMesh
     {
         foreach (var (a, b) in Pairs)
         {
-            var known = Routers[a].Table.Routes[b].IsKnown;
-            var possible = GetDistance(a, b) is > 0 and <= 3;
-            if (possible && GetDistance(b, a) > 0 && TraceRoute(a, b) is null)
+            if (TraceRoute(a, b) is not null)
+                continue;
+            if (GetDistance(a, b) is > 0 and <= 3 && GetDistance(b, a) > 0)
                 return $"Nodes {a} and {b} are connected, but the route {Routers[a].Table.Routes[b]} does not work.";
-            if (known && TraceRoute(a, b) is null)
+            if (Routers[a].Table.Routes[b].IsKnown)
                 return $"Node {a} has the route {Routers[a].Table.Routes[b]} to node {b}, but that route uses a failed link.";
         }
         return null;

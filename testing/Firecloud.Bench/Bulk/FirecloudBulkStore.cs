@@ -437,7 +437,9 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             var status = JsonNode.Parse(reply.Text)!;
             var counters = status["counters"]!;
             var isReady = (string?)status["state"] == "voting" && (bool)status["serving"]!;
-            return new Status(isReady, (long)counters["keys"]!, (long)counters["behind"]!);
+            // A baseline build may lack storedKeys, and then includes the tombstones in its keys.
+            var records = counters["storedKeys"] ?? counters["keys"];
+            return new Status(isReady, (long)records!, (long)counters["behind"]!);
         }
         catch (Exception e) when (e is SocketException or IOException)
         {

@@ -85,7 +85,7 @@ internal sealed class LabNetwork : IAsyncDisposable
             );
             return null;
         }
-        catch (InvalidOperationException e)
+        catch (Exception e) when (e is InvalidOperationException or SetupException)
         {
             return $"Cannot create network namespaces: {e.Message}";
         }

@@ -1,10 +1,10 @@
 // A simulated node, which consists of a replica and a coordinator. This class imitates the mailbox, flushing and timers of
 // CoordinatorActor. All protocol logic is the production code.
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Engine;

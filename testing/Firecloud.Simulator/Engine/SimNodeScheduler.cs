@@ -1,4 +1,4 @@
-using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Coordinators;
 
 namespace Firecloud.Simulator.Engine;
 

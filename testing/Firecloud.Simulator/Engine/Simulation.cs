@@ -8,9 +8,9 @@
 //
 // All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
 // TraceHash to verify that two runs were identical.
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Options;
 using Firecloud.Storage;

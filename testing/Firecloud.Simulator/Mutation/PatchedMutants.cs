@@ -440,7 +440,7 @@ all = [];
             "A request gets a new ID when it is retried in another cell.",
             MoveSwarms.Retries,
             new Patch(
-                "[||]if (Router.Select(pending) is var route &&",
+                "[||]var route = Router.Select(pending);",
                 """
 if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
 {
@@ -524,7 +524,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             "RefuseUrgentRequest",
             "A full gateway refuses the request that resolves a lock.",
             TransactionSwarms.AllFaults,
-            new Patch("([|request.IsUrgent|] ||", "false")
+            new Patch("hasPriority = [|request.IsUrgent|] ||", "false")
         ) with
         {
             UnitTest = "Full_gateway_admits_an_urgent_request",

@@ -2,8 +2,8 @@
 //
 // Most features are disabled in some runs, because a run with few kinds of faults explores their combinations more deeply than a
 // run with all of them (swarm testing, Groce et al. 2012).
+using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Streaming;
 

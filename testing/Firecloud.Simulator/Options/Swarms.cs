@@ -436,7 +436,8 @@ internal static class Swarms
         Leasing,
     ];
 
-    public static IReadOnlyList<Swarm> All { get; } =
+    /// <summary>Gets the swarms of the basic protocol, which have one cell and no transactions.</summary>
+    public static IReadOnlyList<Swarm> Basic { get; } =
     [
         .. WithoutRangeReads,
         RangeSwarms.AllFaults,
@@ -447,10 +448,10 @@ internal static class Swarms
         Streaming,
     ];
 
-    /// <summary>Gets every swarm (simulation profile), including those that run only on request.</summary>
-    public static IEnumerable<Swarm> Named =>
+    /// <summary>Gets every swarm.</summary>
+    public static IReadOnlyList<Swarm> All =>
         [
-            .. All,
+            .. Basic,
             WatchSwarms.ResumingAfterRestarts,
             .. TransactionSwarms.All,
             .. GroupSwarms.All,
@@ -460,16 +461,12 @@ internal static class Swarms
             .. BackupSwarms.All,
         ];
 
-    /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
-    public static Swarm ForSeed(ulong seed) =>
-        seed % 2 == 1 ? All[(int)(seed / 2 % (ulong)All.Count)]
-        : seed % 8 == 2 ? RangeSwarms.AllFaults
-        : seed % 8 == 6 ? OverloadSwarms.AllFaults
-        : Broad;
+    /// <summary>Returns the swarm that a seed uses by default. Consecutive seeds cycle through all swarms.</summary>
+    public static Swarm ForSeed(ulong seed) => All[(int)(seed % (ulong)All.Count)];
 
     public static Swarm GetByName(string name) =>
-        Named.FirstOrDefault(s => s.Name == name)
-        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", Named.Select(s => s.Name))}.");
+        All.FirstOrDefault(s => s.Name == name)
+        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", All.Select(s => s.Name))}.");
 
     public static SimOptions WithContention(SimOptions options) =>
         options with

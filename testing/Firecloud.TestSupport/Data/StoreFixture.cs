@@ -167,8 +167,13 @@ internal sealed class StoreFixture : IDisposable
             Assert.Equal(Sorted(expected.GetKeys(shard)), Sorted(actual.GetKeys(shard)));
             for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
             {
-                Assert.Equal(expected.GetLeafHash(shard, leaf), actual.GetLeafHash(shard, leaf));
-                Assert.Equal(Sorted(expected.GetKeys(shard, leaf)), Sorted(actual.GetKeys(shard, leaf)));
+                // Assert.Equal is too slow to call for every leaf, and almost all leaves are empty.
+                if (expected.GetLeafHash(shard, leaf) != actual.GetLeafHash(shard, leaf))
+                    Assert.Fail($"The hashes of leaf {leaf} in shard {shard} differ.");
+                var expectedKeys = expected.GetKeys(shard, leaf);
+                var actualKeys = actual.GetKeys(shard, leaf);
+                if (expectedKeys.Count > 0 || actualKeys.Count > 0)
+                    Assert.Equal(Sorted(expectedKeys), Sorted(actualKeys));
             }
             foreach (var key in expected.GetKeys(shard))
                 AssertSame(expected.Get(shard, key), actual.Get(shard, key));

@@ -1,0 +1,71 @@
+using System.Diagnostics;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Actors.Coordinator;
+
+/// <summary>Records the metrics and traces of a coordinator. This type is not thread-safe.</summary>
+/// <param name="counters">The node's counters.</param>
+internal sealed class CoordinatorTelemetry(NodeCounters counters)
+{
+    private readonly NodeCounters _counters = counters;
+    private readonly OperationMeter _meter = new(counters);
+
+    public RequestTraces Traces { get; } = new();
+
+    public void OnClientRequest(PendingRequest pending)
+    {
+        _counters.RequestsSubmitted++;
+        pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
+    }
+
+    public void CountForwardedBatch() => _counters.RequestsForwarded++;
+
+    /// <summary>Records a request that is about to be sent to the replicas of the given members.</summary>
+    public void OnReplicaRequest(NodeContext node, ReplicaRequest request, MemberSet members, MembershipViewChanged? view)
+    {
+        NodeTelemetry.RecordBatch(request.Items.Count);
+        foreach (var member in members)
+        {
+            if (view?.Reachable.Contains(member) == true)
+                Traces.StartReplicaActivities(member, node, request);
+            if (member != node.Self)
+                _counters.ReplicaRequestsSent++;
+        }
+    }
+
+    public void CountRemoteReplicaResponse() => _counters.ReplicaResponsesReceived++;
+
+    public void OnReplicaResponse(ReplicaResponse response)
+    {
+        foreach (var item in response.Items)
+        {
+            if (item.Status == ReplicaStatus.Refused)
+                _counters.BallotRejections++;
+        }
+        Traces.OnResponse(response);
+    }
+
+    public void OnRequestCompleted(PendingRequest pending, in OperationResult result)
+    {
+        _meter.Record(pending, result);
+        Traces.OnCompleted(pending, result);
+    }
+
+    public void OnRequestReport(RequestReport report) => _meter.Record(report);
+
+    /// <summary>Copies the totals of the state machines to the node's counters.</summary>
+    public void OnTick(Gateway gateway, Proposer proposer, long nowMs)
+    {
+        _counters.PagesWritten = proposer.Context.Pages.Written;
+        _counters.PagesDeleted = proposer.Context.Pages.Deleted;
+        _counters.ThrottledWrites = proposer.Context.ThrottledWrites;
+        _counters.ShardsOwned = proposer.OwnedShardCount;
+        _counters.RequestsPending = gateway.UnfinishedCount;
+        if (_meter.TakeSummary(nowMs) is { } operations)
+            _counters.Operations = operations;
+    }
+}

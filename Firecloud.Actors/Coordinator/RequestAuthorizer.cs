@@ -1,0 +1,59 @@
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Messages;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Actors.Coordinator;
+
+/// <summary>
+/// Authorizes and audits the messages that a coordinator receives from the network. The requests of a client are authorized
+/// before they can be forwarded, because the shard owner trusts this node.
+/// </summary>
+/// <param name="system">The node's actor system.</param>
+/// <param name="auditKind">The configured audit level.</param>
+internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
+{
+    // The client library sends at most 500 requests in a frame, so it never reaches this limit.
+    private const int MaxRequestsPerClientFrame = 1024;
+
+    private readonly ActorSystem _system = system;
+    private readonly DenialAudit _denials = new(system);
+
+    /// <summary>Gets the audit of client writes, or null if writes are not audited.</summary>
+    public ClientWriteAudit? WriteAudit { get; } =
+        auditKind == AuditKind.Writes ? new ClientWriteAudit(system, Logging.GetLogger(system, "clients")) : null;
+
+    /// <summary>Returns true if the caller may add its measurements to the node's request metrics.</summary>
+    public static bool MayReport(Caller caller) => caller.GetDenial(AccessLevel.Read) is null;
+
+    /// <summary>Returns true if the sender is a member. A sender whose session has ended cannot be identified as one.</summary>
+    public bool MayReply(NodeContext node, IActorRef sender, Frame frame) =>
+        Caller.Identify(node, _system, sender, frame) is { IsMember: true };
+
+    /// <summary>Returns the batch with its invalid and forbidden requests marked, or null if it must be dropped.</summary>
+    public RequestBatch? Authorize(NodeContext node, RequestBatch batch, Caller caller)
+    {
+        if (!caller.IsMember)
+        {
+            if (batch.Requests.Count > MaxRequestsPerClientFrame)
+            {
+                node.Counters.CountBadFrame();
+                return null;
+            }
+            if (WriteAudit?.MustDiscard(batch) == true)
+                return null;
+        }
+        batch = RequestValidation.MarkInvalid(batch, caller, node.Settings.Limits);
+        for (var i = 0; i < batch.Requests.Count; i++)
+        {
+            if (batch.Requests[i] is { IsDenied: true } denied && !IsInWriteAudit(denied))
+                _denials.Log(node, caller, $"{denied.Operation.Kind}", denied.Key.Span);
+        }
+        return batch;
+    }
+
+    private bool IsInWriteAudit(Request request) => WriteAudit is not null && !request.Operation.IsRead;
+}

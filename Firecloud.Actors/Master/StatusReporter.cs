@@ -1,0 +1,213 @@
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Master;
+
+/// <summary>Builds the status of a node, and logs changes in the health of cells. This type is not thread-safe.</summary>
+/// <param name="node">The initial context of the node.</param>
+/// <param name="system">The node's actor system.</param>
+/// <param name="changes">The source of the progress of membership changes and shard moves.</param>
+internal sealed class StatusReporter(NodeContext node, ActorSystem system, MembershipChangeRunner changes)
+{
+    private const int MaxClients = 100;
+
+    private readonly ActorSystem _system = system;
+    private readonly CellHealthLog _cellLog = new(Logging.GetLogger(system, "cells"));
+    private readonly StreamMonitor _replicaStream = new();
+    private readonly StreamMonitor _changeStream = new();
+    private readonly long _startedMs = node.Time.MonotonicMs();
+    private NodeContext _node = node;
+    private MembershipViewChanged? _membershipView;
+
+    /// <summary>Sets the current configuration and its membership view, which is null until one has been computed.</summary>
+    public void SetMembership(NodeContext current, MembershipViewChanged? view)
+    {
+        _node = current;
+        _membershipView = view;
+    }
+
+    public void LogCellHealth()
+    {
+        if (_node.Configuration.Placement.HasOtherCells)
+            _cellLog.OnTick(_node.Time.MonotonicMs(), BuildScaleOutStatus);
+    }
+
+    public void SampleStreams()
+    {
+        var (nowMs, counters) = (_node.Time.MonotonicMs(), _node.Counters);
+        var (kind, records) =
+            _membershipView?.State == NodeState.Recovering
+                ? ("recovery", counters.RecordsRecovered)
+                : ("repair", counters.Records);
+        _replicaStream.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
+        var change = changes.IsInProgress ? "re-replication" : "move";
+        _changeStream.Update(nowMs, change, changes.CopyProgress ?? double.NaN, counters.Records);
+    }
+
+    public NodeStatus BuildStatus(TransportStatistics? transport)
+    {
+        SampleStreams();
+        var (configuration, view) = (_node.Configuration, _membershipView);
+        var usable = view?.Usable ?? [];
+        return new NodeStatus
+        {
+            Node = _node.Self,
+            Address = _node.GetMemberAddress(_node.Self),
+            State = view?.State switch
+            {
+                NodeState.Voting => "voting",
+                NodeState.Recovering => "recovering",
+                NodeState.StoreFailed => "failed",
+                _ => "waiting",
+            },
+            NotVotingReason = view is null ? "The node is starting." : view.NotVotingReason,
+            SuspensionReason = configuration.Placement.SuspensionReason,
+            Cluster = view is { ClusterId: not 0 } ? view.ClusterId.ToString("x", null) : null,
+            Epoch = configuration.Epoch,
+            Revision = _node.Record.Revision,
+            Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
+            Change = changes.Progress,
+            Streams = [.. new[] { _replicaStream.Status, _changeStream.Status }.OfType<StreamStatus>()],
+            ScaleOut = BuildScaleOutStatus(),
+            Shards = configuration.Shards,
+            VotesReachable = configuration.Votes.CountVotes(usable),
+            VotesNeeded = configuration.Votes.Quorum,
+            Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
+            Store = _node.Counters.Store,
+            Members =
+            [
+                .. configuration
+                    .Members.Select(
+                        (m, i) =>
+                            m == Member.Vacant
+                                ? null
+                                : new MemberStatus(
+                                    i,
+                                    m.ToString(),
+                                    configuration.Votes[i],
+                                    i == configuration.Votes.Master,
+                                    view?.Reachable.Contains(i) ?? false,
+                                    view?.Voting.Contains(i) ?? false,
+                                    view?.Full.Contains(i) ?? false,
+                                    DescribeRoute(i, transport),
+                                    transport?.Peers.Any(p => p.Member == i && p.DirectLinkUp) ?? false,
+                                    i < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[i] : 0,
+                                    GetLinkStatus(i, transport)
+                                )
+                    )
+                    .OfType<MemberStatus>(),
+            ],
+            UsersChecksum = _node.Settings.Access.Users.Checksum,
+            ClientSecretsChecksum = UdpTransport.GetClientSecretsChecksum(_system),
+            ReloadError = _node.Reloader?.Error,
+            Clients = GetClientStatuses(transport),
+            Counters = CollectCounters(transport),
+            Tls = _node.Counters.Tls,
+            Operations = _node.Counters.Operations,
+            Version = NodeContext.ProgramVersion,
+            MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
+            MaxValueBytes = _node.Settings.Limits.MaxValueBytes,
+            MemoryBytes = Environment.WorkingSet,
+            ClockMs = _node.Time.UnixMs(),
+            UptimeMs = _node.Time.MonotonicMs() - _startedMs,
+        };
+    }
+
+    private ScaleOutStatus BuildScaleOutStatus() =>
+        ScaleOutStatus.Create(
+            _node.OtherCells,
+            [.. (_membershipView?.Usable ?? []).Select(m => _node.Configuration.Members[m])],
+            _node.Configuration.Placement.SuspensionReason,
+            changes.ExportProgress,
+            _node.GetControlPlaneStatus?.Invoke()
+        );
+
+    private static ClientStatus[] GetClientStatuses(TransportStatistics? transport) =>
+        transport is null
+            ? []
+            :
+            [
+                .. transport
+                    .Peers.Where(p => p is { Client: not null, Peer: not null })
+                    .OrderByDescending(p => p.ReservedBytes)
+                    .Take(MaxClients)
+                    .Select(p => new ClientStatus(p.Client!, $"{p.Peer!.Host}:{p.Peer.Port}", p.ReservedBytes)),
+            ];
+
+    private static LinkStatus? GetLinkStatus(int member, TransportStatistics? transport) =>
+        transport?.Peers.FirstOrDefault(p => p.Member == member) is { } peer
+            ? new LinkStatus(peer.RoundTripMicros, peer.DatagramsOut, peer.Lost, peer.Retransmitted, peer.BytesIn, peer.BytesOut)
+            : null;
+
+    private string? DescribeRoute(int member, TransportStatistics? transport)
+    {
+        if (member == _node.Self)
+            return null;
+        var peer = transport?.Peers.FirstOrDefault(p => p.Member == member);
+        return peer is not { RouteKnown: true } ? "none"
+            : peer.Relays.Count == 0 ? "direct"
+            : "via " + string.Join(" and ", peer.Relays);
+    }
+
+    private SortedDictionary<string, long> CollectCounters(TransportStatistics? transport)
+    {
+        var counters = _node.Counters;
+        return new SortedDictionary<string, long>(StringComparer.Ordinal)
+        {
+            ["badFrames"] = counters.BadFrames,
+            ["behind"] = counters.RecordsBehind,
+            ["expirationLagSeconds"] = counters.ExpirationLagMs / 1000,
+            ["tombstones"] = counters.Tombstones,
+            ["staleCommitSlots"] = counters.StaleCommitSlots,
+            ["recordsToErase"] = counters.RecordsToErase,
+            ["garbagePages"] = counters.GarbagePages,
+            ["garbagePostponedSeconds"] = counters.GarbagePostponedMs / 1000,
+            ["pagesWritten"] = counters.PagesWritten,
+            ["pagesDeleted"] = counters.PagesDeleted,
+            ["throttledWrites"] = counters.ThrottledWrites,
+            ["cleanupFallbacks"] = counters.CleanupFallbacks,
+            ["cleanupsScheduled"] = counters.CleanupsScheduled,
+            ["clientRequests"] = counters.ClientRequests,
+            ["pubsubDelivered"] = counters.MessagesDelivered,
+            ["pubsubDropped"] = counters.MessagesDropped,
+            ["pubsubPublished"] = counters.MessagesPublished,
+            ["pubsubSubscriptions"] = counters.Subscriptions,
+            ["messagesRefused"] = transport?.MessagesRefused ?? 0,
+            ["datagramsDroppedByKernel"] = transport?.KernelDrops ?? -1,
+            ["datagramsForged"] = transport?.Forged ?? 0,
+            ["datagramsMalformed"] = transport?.Malformed ?? 0,
+            ["datagramsReplayed"] = transport?.Replayed ?? 0,
+            ["datagramsUnsealed"] = transport?.Unsealed ?? 0,
+            ["clientBytes"] = transport?.ClientBytes ?? 0,
+            ["clients"] = transport?.Peers.Count(p => p.Client is not null) ?? 0,
+            ["datagramsWrongVersion"] = transport?.WrongVersion ?? 0,
+            ["datagramsWrongKey"] = transport?.WrongKey ?? 0,
+            ["divergent"] = counters.DivergentKeys,
+            ["recordsRepaired"] = counters.RecordsRepaired,
+            ["keys"] = counters.UserKeys,
+            ["storedKeys"] = counters.Keys,
+            ["ballotRejections"] = counters.BallotRejections,
+            ["recovered"] = counters.RecordsRecovered,
+            ["relayed"] = transport?.Relayed ?? 0,
+            ["replicaResponsesReceived"] = counters.ReplicaResponsesReceived,
+            ["replicaRequestsHandled"] = counters.ReplicaRequestsHandled,
+            ["replicaRequestsSent"] = counters.ReplicaRequestsSent,
+            ["requestsForwarded"] = counters.RequestsForwarded,
+            ["requestsPending"] = counters.RequestsPending,
+            ["requestsSubmitted"] = counters.RequestsSubmitted,
+            ["routeChanges"] = transport?.RouteChanges ?? 0,
+            ["shardsOwned"] = counters.ShardsOwned,
+            ["suspicions"] = transport?.Suspicions ?? 0,
+            ["transactionCommits"] = counters.Transactions.Commits,
+            ["transactionConflicts"] = counters.Transactions.Conflicts,
+            ["transactionLockWaits"] = counters.Transactions.LockWaits,
+            ["transactionsResolved"] = counters.Transactions.Resolved,
+        };
+    }
+}

@@ -1,0 +1,74 @@
+using Akka.Event;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Storage;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Replica;
+
+/// <summary>Polls the free space of a replica's store, and reports when the store becomes full or has space again.</summary>
+internal sealed class DiskSpaceMonitor(
+    Firecloud.Protocol.Replicas.Replica replica,
+    IOpenStore store,
+    NodeContext node,
+    ILoggingAdapter log,
+    Action<DiskSpaceChanged> onChanged
+)
+{
+    private const int CheckIntervalMs = 200;
+    private const int ChecksPerSizeUpdate = 10;
+
+    private readonly NodeContext _node = node;
+    private readonly IReadOnlyList<string> _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
+    private long _lastCheckMs;
+    private int _checkCount;
+    private (long SizeBytes, long PendingCompactionBytes) _size;
+
+    public void OnTick(long nowMs)
+    {
+        if (nowMs - _lastCheckMs >= CheckIntervalMs)
+            Check();
+    }
+
+    /// <summary>Checks an in-memory store, because large values can fill a small heap between two periodic checks.</summary>
+    public void OnFlush()
+    {
+        if (store is MemoryRecordStore && store.Poll().IsFull != replica.DiskSpace.IsFull)
+            Check();
+    }
+
+    public void Check()
+    {
+        _lastCheckMs = _node.Time.MonotonicMs();
+        var (storage, diskSpace) = (_node.Settings.Storage, store.Poll());
+        var hasChanged = diskSpace.IsFull != replica.DiskSpace.IsFull;
+        replica.DiskSpace = diskSpace;
+        if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
+            _size = store.GetSize();
+        var status = new StoreStatus(
+            storage.IsOnDisk ? "disk" : "memory",
+            storage.IsOnDisk ? storage.DataDirectory : null,
+            diskSpace.FreeBytes,
+            diskSpace.IsFull,
+            _movedAsideDirectories
+        )
+        {
+            SizeBytes = _size.SizeBytes,
+            PendingCompactionBytes = _size.PendingCompactionBytes,
+            MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
+        };
+        _node.Counters.Store = status;
+        if (!hasChanged)
+            return;
+        onChanged(new DiskSpaceChanged(status.Full));
+        if (status.Full)
+            log.Warning(
+                "F211 {Store} is full ({Usage}). The node does not accept new values. {Remedy}",
+                status.DescribeLocation(),
+                status.DescribeUsage(),
+                status.DescribeRemedy()
+            );
+        else
+            log.Info("F212 {Store} is no longer full ({Usage}).", status.DescribeLocation(), status.DescribeUsage());
+    }
+}

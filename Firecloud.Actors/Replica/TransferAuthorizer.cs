@@ -1,0 +1,53 @@
+using Akka.Actor;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Messages;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Replica;
+
+/// <summary>Passes the requests of shard moves and backups to the replica if their sender is authorized.</summary>
+/// <param name="replica">The local replica.</param>
+/// <param name="system">The node's actor system.</param>
+/// <param name="getNode">Returns the current context, which can change while a snapshot request waits for its response.</param>
+internal sealed class TransferAuthorizer(
+    Firecloud.Protocol.Replicas.Replica replica,
+    ActorSystem system,
+    Func<NodeContext> getNode
+)
+{
+    /// <summary>Handles a transfer request. Returns false for any other message, and if the sender is not authorized.</summary>
+    public bool TryHandle(object message, IActorRef sender, Frame frame) =>
+        message switch
+        {
+            Ingest ingest => TryIngest(ingest, sender, frame),
+            SnapshotRequest request => TrySnapshot(request, sender, frame),
+            _ => false,
+        };
+
+    private bool TryIngest(Ingest ingest, IActorRef sender, Frame frame)
+    {
+        if (Caller.Identify(getNode(), system, sender, frame) is not { IsMember: true })
+            return false;
+        var address = sender.Path.Address;
+        replica.OnIngest(ingest, new(address.Host!, address.Port!.Value));
+        return true;
+    }
+
+    private bool TrySnapshot(SnapshotRequest request, IActorRef backup, Frame frame)
+    {
+        var node = getNode();
+        if (Caller.Identify(node, system, backup, frame)?.Principal.Level != AccessLevel.Admin)
+            return false;
+        // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
+        if (request.ClusterId == node.Configuration.GetClusterId(node.ClusterId))
+            replica.OnSnapshotRequest(request, node.Time.MonotonicMs(), node.Time.UnixMs(), Respond);
+        else
+            Respond(new(IsDone: false));
+        return true;
+
+        void Respond(SnapshotResponse response) => backup.Tell(getNode().Encode(response), ActorRefs.NoSender);
+    }
+}

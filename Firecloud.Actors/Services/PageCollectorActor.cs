@@ -1,0 +1,372 @@
+using Akka.Actor;
+using Firecloud.Actors.Replica;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Storage;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Services;
+
+/// <summary>
+/// Garbage-collects the unreferenced B-tree pages of large collections, by running a <see cref="PageCollector"/> for each key
+/// that has such pages in the local store. See "Garbage collection" in docs/internals/collections.md.
+/// </summary>
+/// <param name="node">The context of the node.</param>
+/// <param name="replica">The node's replica actor.</param>
+/// <param name="coordinator">The node's coordinator actor.</param>
+internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IActorRef coordinator) : UntypedActor, IWithTimers
+{
+    private const int GracePeriodMs = 2000;
+    private const int MaxKeysPerQuery = 128;
+    private const int MaxBytesPerQuery = 1 << 20;
+    private const int MaxSmallPhaseRequests = 16;
+
+    // The pause between scans grows by 1 ms per this many keys read, which limits the load on the replica.
+    private const int KeysPerMsOfRest = 10;
+
+    // The minimum number of B-tree pages that one collector may list, and the budget that all collectors of a scan share.
+    // Together, these limits bound memory usage and allow at most 4,096 collectors per scan.
+    private const int MinListedPages = 128;
+    private const int MaxListedPagesPerScan = 8 * PageCollector.MaxListedPages;
+
+    // Writes are throttled while, in the keys being collected, garbage pages outnumber live pages by more than this number.
+    private const int MaxExcessPages = 32_768;
+
+    // The write throttling threshold for excess garbage pages that must be kept until a backup ends. It is higher than
+    // MaxExcessPages, so that a short backup does not delay writes.
+    private const int MaxRetainedPages = 4 * MaxExcessPages;
+
+    // The fixed cost of garbage-collecting one key, expressed as an equivalent number of page deletions.
+    private const int PagesPerKey = 16;
+
+    private readonly IActorRef _self = Context.Self;
+    private readonly Flow _flow = new("(page collector)");
+    private readonly Scan _frequentScan = new(minGarbage: 256, intervalMs: 1000);
+    private readonly Scan _fullScan = new(minGarbage: 1, intervalMs: 30_000);
+    private readonly Limiter _queries = new(2);
+    private readonly Limiter _bulkQueries = new(1);
+    private readonly Limiter _smallPhases = new(64);
+    private readonly Limiter _largePhases = new(4);
+    private readonly HashSet<Key> _running = [];
+
+    // The keys whose last garbage collection deleted no pages. They are skipped until the next full scan.
+    private readonly HashSet<Key> _deferred = [];
+
+    // The highest record version seen in each shard. Versions only increase, so a key at or below the value from the previous
+    // full scan has not been written since.
+    private readonly RecordVersion[] _highestSeen = new RecordVersion[node.Configuration.Shards];
+    private RecordVersion[] _idleUpTo = new RecordVersion[node.Configuration.Shards];
+    private Configuration _configuration = node.Configuration;
+    private MemberSet _responsive;
+    private MemberSet _full;
+    private long _lastJobId;
+    private long _excessPages;
+    private long? _postponedSinceMs;
+    private bool _hasPostponedSinceFullScan;
+
+    // The shard in which a running backup last postponed garbage collection, or null once that backup has ended. The postponement
+    // metric then reports 0, but its start time is kept in case another backup starts before the work is done.
+    private int? _backupShard;
+    private bool _hasBackupEnded;
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    protected override void PreStart()
+    {
+        Rest(_frequentScan);
+        Rest(_fullScan);
+    }
+
+    protected override void OnReceive(object message)
+    {
+        switch (message)
+        {
+            case Action continuation:
+                continuation();
+                break;
+            case Tick:
+                Start(_fullScan);
+                break;
+            case MembershipViewChanged view:
+                (_responsive, _full) = (view.Usable - view.Suspected - view.WarmingUp, view.Full);
+                break;
+            case ConfigurationInstalled installed:
+                _configuration = installed.Record.Configuration;
+                break;
+            default:
+                Unhandled(message);
+                break;
+        }
+        node.Counters.IsPageCollectorBehind =
+            _excessPages > MaxExcessPages
+            || Math.Max(_frequentScan.LastRetainedPages, _fullScan.LastRetainedPages) > MaxRetainedPages;
+        node.Counters.GarbagePostponedMs = _hasBackupEnded ? 0 : (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
+    }
+
+    private void Start(Scan scan)
+    {
+        if (scan.IsRunning)
+            return;
+        if (_backupShard is { } shard)
+            CheckBackup(shard);
+        if (node.Counters.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
+            _postponedSinceMs = null;
+        if (scan == _fullScan)
+        {
+            (_idleUpTo, _hasPostponedSinceFullScan) = ([.. _highestSeen], false);
+            _deferred.Clear();
+        }
+        (scan.IsRunning, scan.Next) = (true, node.Counters.GarbagePages >= scan.MinGarbage ? [] : null);
+        Continue(scan);
+    }
+
+    private void CheckBackup(int shard)
+    {
+        var hasBackup = true;
+        Query(
+            priority: 0,
+            isBulk: false,
+            store => hasBackup = HasBackup(store, shard),
+            _ =>
+            {
+                if (!hasBackup && _backupShard == shard)
+                    (_backupShard, _hasBackupEnded) = (null, true);
+            }
+        );
+    }
+
+    private static bool HasBackup(IOpenStore store, int shard) =>
+        store.GetMetadata(shard, TransactionKeys.ForBackupList(shard)).HasValue;
+
+    private void Rest(Scan scan)
+    {
+        Delay(scan, TimeSpan.FromMilliseconds(scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest)), () => Start(scan));
+        (scan.IsRunning, scan.ReadKeys, scan.LastRetainedPages, scan.RetainedPages) = (false, 0, scan.RetainedPages, 0);
+    }
+
+    private void Continue(Scan scan)
+    {
+        if (!scan.IsRunning || scan.IsReading)
+            return;
+        while (scan.ListedPages < MaxListedPagesPerScan && scan.Found.TryDequeue(out var found))
+            StartIfDue(scan, found);
+        if (scan.Found.Count > 0)
+            return;
+        if (scan.Next is not { } start)
+        {
+            Rest(scan);
+            return;
+        }
+        var isCollected = GetShardFilter();
+        (scan.IsReading, scan.Next) = (true, null);
+        Query(
+            priority: 0,
+            isBulk: false,
+            store => scan.Read(store, start, node.Configuration.Shards, isCollected),
+            _ =>
+            {
+                scan.IsReading = false;
+                Continue(scan);
+            }
+        );
+    }
+
+    // Selects the shards in which this node collects garbage. Each shard is collected by its preferred owner among the responsive
+    // members. If that member's disk is full, it lacks the newest pages, so the preferred member with free space collects too.
+    private Predicate<int> GetShardFilter()
+    {
+        var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);
+        return shard =>
+            configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing
+            && (
+                configuration.GetPreferredOwner(shard, responsive) == node.Self
+                || configuration.GetPreferredOwner(shard, withSpace) == node.Self
+            );
+    }
+
+    private void StartIfDue(Scan scan, Candidate found)
+    {
+        var shard = found.Key.Shard(_configuration.Shards);
+        if (scan == _fullScan)
+            _highestSeen[shard] = RecordVersion.Max(_highestSeen[shard], found.Modified);
+        scan.RetainedPages += found.HasBackup ? found.ExcessPages : 0;
+        var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
+        if (!isDue || _deferred.Contains(found.Key))
+            return;
+        // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
+        // roots, so live pages are temporarily counted as garbage.
+        if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
+            Postpone(found.HasBackup ? shard : null);
+        else if (_running.Add(found.Key))
+        {
+            var collector = new PageCollector(found.Key, _configuration.Shards, Rules.Protocol, found.ListedPages);
+            (scan.ListedPages, _excessPages) = (scan.ListedPages + found.ListedPages, _excessPages + found.ExcessPages);
+            Advance(new Job(++_lastJobId, scan, found, collector, collector.Run().GetEnumerator()));
+        }
+    }
+
+    private void Advance(Job job)
+    {
+        if (!job.Phases.MoveNext())
+            End(job);
+        else if (job.Phases.Current == PageCollector.GracePeriod)
+            Delay(job.Id, TimeSpan.FromMilliseconds(GracePeriodMs), () => Advance(job));
+        else if (job.Phases.Current != PageCollector.Listing)
+            Send(job, job.Phases.Current);
+        else
+            Query(job.Id, job.Found.IsBulk, job.Collector.List, hasRead =>
+            {
+                if (hasRead)
+                    Advance(job);
+                else
+                    End(job);
+            });
+    }
+
+    private void End(Job job)
+    {
+        var (scan, found) = (job.Scan, job.Found);
+        (scan.ListedPages, _excessPages) = (scan.ListedPages - found.ListedPages, _excessPages - found.ExcessPages);
+        _running.Remove(found.Key);
+        if (job.Collector.DeletedPages == 0 && found.Garbage >= _frequentScan.MinGarbage)
+            _deferred.Add(found.Key);
+        if (!job.Collector.IsComplete)
+            Postpone();
+        Continue(scan);
+    }
+
+    private void Postpone(int? backupShard = null)
+    {
+        (_backupShard, _hasBackupEnded) = (backupShard, false);
+        (_postponedSinceMs, _hasPostponedSinceFullScan) = (_postponedSinceMs ?? node.Time.MonotonicMs(), true);
+    }
+
+    private void Send(Job job, Phase phase)
+    {
+        var limiter = phase.Requests.Count > MaxSmallPhaseRequests ? _largePhases : _smallPhases;
+        limiter.Acquire(job.Id, () =>
+        {
+            List<PendingRequest> requests = [];
+            phase.Start(requests.Add, _flow, () => Post(OnCompleted));
+            coordinator.Tell(requests, ActorRefs.NoSender);
+        });
+
+        void OnCompleted()
+        {
+            Advance(job);
+            limiter.Release();
+        }
+    }
+
+    private void Query(long priority, bool isBulk, Action<IOpenStore> read, Action<bool> completed)
+    {
+        var limiter = isBulk ? _bulkQueries : _queries;
+        var query = new StoreQuery(read, isBulk, pause => Post(() => OnCompleted(pause)));
+        limiter.Acquire(priority, () => replica.Tell(query, ActorRefs.NoSender));
+
+        void OnCompleted(TimeSpan? pause)
+        {
+            completed(pause is not null);
+            if (pause > TimeSpan.Zero)
+                Delay(limiter, pause.Value, limiter.Release);
+            else
+                limiter.Release();
+        }
+    }
+
+    private void Post(Action continuation) => _self.Tell(continuation, ActorRefs.NoSender);
+
+    private void Delay(object timer, TimeSpan delay, Action continuation) => Timers.StartSingleTimer(timer, continuation, delay);
+
+    private sealed record Job(long Id, Scan Scan, Candidate Found, PageCollector Collector, IEnumerator<Phase> Phases);
+
+    private sealed record Candidate(Key Key, long Garbage, long Live, RecordVersion Modified, bool HasBackup)
+    {
+        // Finding garbage requires listing all pages of the key, which pays off only if at least a third of them are garbage.
+        public bool IsWorthListing => 2 * Garbage >= Live;
+
+        public bool IsBulk => !IsWorthListing && Live > MinListedPages;
+
+        // Twice the current page count, to allow for pages that are written during the listing.
+        public int ListedPages => (int)Math.Clamp(2 * (Garbage + Live), MinListedPages, PageCollector.MaxListedPages);
+
+        public long ExcessPages => Garbage > Live ? Garbage - Live + PagesPerKey : 0;
+    }
+
+    /// <summary>A periodic scan for keys that have at least a given number of garbage pages.</summary>
+    private sealed class Scan(int minGarbage, int intervalMs)
+    {
+        public int MinGarbage => minGarbage;
+
+        public int IntervalMs => intervalMs;
+
+        public bool IsRunning { get; set; }
+
+        // While this is true, only the replica's thread may use Next, ReadKeys and Found.
+        public bool IsReading { get; set; }
+
+        public byte[]? Next { get; set; }
+
+        public long ReadKeys { get; set; }
+
+        public Queue<Candidate> Found { get; } = new();
+
+        public int ListedPages { get; set; }
+
+        // The number of excess garbage pages that cannot be deleted until a backup ends, as counted by the current scan.
+        // LastRetainedPages holds the count from the previous scan.
+        public long RetainedPages { get; set; }
+
+        public long LastRetainedPages { get; set; }
+
+        public void Read(IOpenStore store, byte[] start, int shards, Predicate<int> isCollected)
+        {
+            var bytes = 0;
+            foreach (var (key, garbage) in store.GetGarbage(start))
+            {
+                var shard = key.Shard(shards);
+                if (garbage >= minGarbage && isCollected(shard))
+                {
+                    var root = store.GetMetadata(shard, key);
+                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, HasBackup(store, shard)));
+                    bytes += root.ValueBytes;
+                }
+                bytes += key.Length;
+                if (++ReadKeys % MaxKeysPerQuery != 0 && bytes < MaxBytesPerQuery)
+                    continue;
+                Next = [.. key.Span, 0];
+                break;
+            }
+        }
+    }
+
+    /// <summary>
+    /// Limits the number of concurrent garbage collection steps. The oldest collector has priority, so that only a few collectors
+    /// hold a B-tree root in memory at a time.
+    /// </summary>
+    private sealed class Limiter(int maxInFlight)
+    {
+        private readonly PriorityQueue<Action, long> _waiting = new();
+        private int _count;
+
+        public void Acquire(long priority, Action start)
+        {
+            if (++_count <= maxInFlight)
+                start();
+            else
+                _waiting.Enqueue(start, priority);
+        }
+
+        public void Release()
+        {
+            _count--;
+            if (_waiting.TryDequeue(out var start, out _))
+                start();
+        }
+    }
+}

@@ -1,0 +1,186 @@
+using Akka.Actor;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Services;
+
+/// <summary>A range read request from a protocol server, such as RESP or HTTP, in the node's own process.</summary>
+/// <param name="Request">The request to execute.</param>
+/// <param name="Scope">The keys that the user may read.</param>
+/// <param name="Flow">The fair-queuing flow to charge for the read.</param>
+internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, Flow Flow)
+{
+    /// <summary>Gets a value indicating whether the read is restricted to keys stored in the local cell.</summary>
+    public bool IsCellOnly { get; init; }
+
+    public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+}
+
+/// <summary>
+/// Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/> and
+/// <see cref="CrossCellReader"/>.
+/// </summary>
+internal sealed class RangeActor : UntypedActor, IWithTimers
+{
+    private const int TickMs = 20;
+
+    private readonly DenialAudit _denials = new(Context.System);
+    private readonly RangeReader _reader;
+    private readonly CrossCellReader _cells;
+    private readonly RemoteActors _otherNodes = new(
+        Context.System,
+        Context.System.Name,
+        $"user/{ActorNames.Node}/{ActorNames.Ranges}"
+    );
+    private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
+    private NodeContext _node;
+    private bool _isTicking;
+
+    public RangeActor(NodeContext node)
+    {
+        var graceMs = node.Settings.Gateway.QuorumGraceMs;
+        _node = node;
+        _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared);
+        _cells = new CrossCellReader(_reader, () => node.OtherCells, graceMs, Random.Shared);
+    }
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    protected override void OnReceive(object message)
+    {
+        var now = _node.Time.MonotonicMs();
+        switch (message)
+        {
+            case LocalRangeRequest { IsCellOnly: true } local:
+                KeyInterval[] scope = [.. local.Scope.GetParts(local.Request.Interval)];
+                var request = new CellRangeRequest(0, local.Request, scope, local.Flow.Principal, RangeRead.MaxResponseBytes);
+                _reader.OnCellRequest(request, new ReplyTarget(local), local.Flow, now);
+                break;
+            case LocalRangeRequest local:
+                _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
+                break;
+            case RangePage page:
+                _reader.OnPage(page, now, _node.Time.UnixMs());
+                break;
+            case Frame frame:
+                OnFrame(frame, now);
+                break;
+            case GetCompleted completed:
+                _reader.OnGetCompleted(completed.Get, completed.Result, now);
+                break;
+            case MembershipViewChanged view:
+                if (view.Epoch == _node.Configuration.Epoch)
+                    _reader.SetView(view.Usable, view.Suspected, now);
+                break;
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
+                _reader.SetConfiguration(_node.Configuration, now);
+                break;
+            case Tick:
+                _isTicking = false;
+                _reader.OnTick(now, _node.Time.UnixMs());
+                _cells.OnTick(now);
+                break;
+            default:
+                Unhandled(message);
+                return;
+        }
+        _cells.Poll(now);
+        SendOutput();
+    }
+
+    // Only a RangeRequest can come from a client, because ClientRouterActor forwards no other kind to this actor.
+    private void OnFrame(Frame frame, long now)
+    {
+        if (
+            !_node.TryDecode(frame, out var message)
+            || message is not (RangePage or RangeRequest or CellRangeRequest or CellRangeResponse)
+        )
+            _node.Counters.CountBadFrame();
+        else if (message is RangePage page)
+            _reader.OnPage(page, now, _node.Time.UnixMs());
+        else if (message is CellRangeRequest request)
+            _reader.OnCellRequest(request, new ReplyTarget(Sender), new Flow(request.Principal), now);
+        else if (message is CellRangeResponse response)
+            _cells.OnResponse(response, now);
+        else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
+            _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
+        else if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
+            OnClientRequest((RangeRequest)message, caller, now);
+    }
+
+    private void OnClientRequest(RangeRequest request, Caller caller, long now)
+    {
+        var replyTo = new ReplyTarget(Sender);
+        var needsAdmin = request.ReadsReservedKeys || request.WithStatistics || !request.MissingShards.IsEmpty;
+        var scope = request.ReadsReservedKeys ? RangeScope.Reserved : caller.Principal.Scope;
+        var error =
+            request.InLeafOrder ? "Clients cannot read in leaf order. Read in key order instead."
+            : needsAdmin ? caller.GetDenial(AccessLevel.Admin)
+            : caller.GetDenial(request.Interval);
+        if (error is not null)
+        {
+            _denials.Log(_node, caller, "Range", request.Interval.Start);
+            _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
+        }
+        else
+            _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
+    }
+
+    private void SendOutput()
+    {
+        foreach (var (member, request) in _reader.PageRequests)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+        _reader.PageRequests.Clear();
+        if (_reader.Gets.Count > 0)
+        {
+            var self = Self;
+            PendingRequest[] gets =
+            [
+                .. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true, Flow = get.Read.Flow }),
+            ];
+            _node.Peers[_node.Self].Coordinator.Tell(gets, Self);
+            _reader.Gets.Clear();
+        }
+        foreach (var (replyTo, response) in _reader.Responses)
+        {
+            if (replyTo.GetAddress<object>() is LocalRangeRequest local)
+                local.Completion.SetResult(response);
+            else
+                _node.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
+        }
+        _reader.Responses.Clear();
+        foreach (var (replyTo, response) in _reader.CellResponses)
+        {
+            if (replyTo.GetAddress<object>() is LocalRangeRequest local)
+                local.Completion.SetResult(response.Response);
+            else
+                _fastPath.Wrap(replyTo.GetAddress<IActorRef>()).Tell(_node.EncodeWithoutClusterId(response), Self);
+        }
+        _reader.CellResponses.Clear();
+        foreach (var (member, request) in _cells.Requests)
+            _otherNodes.Get(member.Host, member.Port).Tell(_node.EncodeWithoutClusterId(request), Self);
+        _cells.Requests.Clear();
+        if (_isTicking || (_reader.IsIdle && _cells.IsIdle))
+            return;
+        _isTicking = true;
+        Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));
+    }
+
+    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, RangeRead.KeyRead, get.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => actor.Tell(new GetCompleted(get, result), ActorRefs.NoSender);
+    }
+
+    private sealed record GetCompleted(RangeGet Get, OperationResult Result);
+}

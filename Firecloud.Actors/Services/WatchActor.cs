@@ -1,0 +1,158 @@
+using Akka.Actor;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Services;
+
+/// <summary>
+/// Notifies this node's clients of changed keys. This actor hosts the <c>WatchHub</c> state machine, which polls the change logs
+/// of the members.
+/// </summary>
+internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
+{
+    private const long MemoryLimitBytes = 64 << 20;
+    private const int BusyTickMs = 5;
+    private const int IdleTickMs = 1000;
+    private const int GetTimeoutMs = 3000;
+
+    private readonly DenialAudit _denials = new(Context.System);
+    private readonly WatchHub _hub = new(
+        node.Configuration,
+        node.Self,
+        new WatchLimits(MemoryLimitBytes) { MaxPrefixBytes = node.Settings.Limits.MaxKeyBytes },
+        Random.Shared
+    );
+    private NodeContext _node = node;
+    private AdaptiveTicker? _ticker; // The ticker is null while there are no watchers.
+    private bool _isFlushScheduled;
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    private long NowMs => _node.Time.MonotonicMs();
+
+    protected override void OnReceive(object message)
+    {
+        var now = NowMs;
+        switch (message)
+        {
+            case ChangesResponse localResponse:
+                _hub.OnChangesResponse(localResponse, now);
+                break;
+            case Frame frame:
+                OnFrame(frame, now);
+                break;
+            case GetCompleted completed:
+                _hub.OnReadCompleted(completed.Key, completed.Result, now);
+                break;
+            case MembershipViewChanged view when view.Epoch == _node.Configuration.Epoch:
+                _hub.SetReachable(view.Usable);
+                break;
+            case MembershipViewChanged:
+                break;
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
+                _hub.SetConfiguration(_node.Configuration, now);
+                break;
+            case Tick:
+                _hub.OnTick(now);
+                break;
+            case Flush:
+                _isFlushScheduled = false;
+                Send(now);
+                return;
+            default:
+                Unhandled(message);
+                return;
+        }
+        if (_isFlushScheduled)
+            return;
+        // Queue the flush behind the messages that are already in the mailbox, so that all their responses are sent in one batch.
+        _isFlushScheduled = true;
+        Self.Tell(Flush.Instance, ActorRefs.NoSender);
+    }
+
+    // A frame is either a change log response from another member or a watch request from a client.
+    private void OnFrame(Frame frame, long now)
+    {
+        if (!_node.TryDecode(frame, out var message) || message is not (WatchRequest or ChangesResponse))
+            _node.Counters.CountBadFrame();
+        else if (message is WatchRequest && Sender.Equals(Context.System.DeadLetters))
+            // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
+            _node.Counters.CountBadFrame();
+        else if (message is ChangesResponse changes)
+            _hub.OnChangesResponse(changes, now);
+        else if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
+            OnClientRequest((WatchRequest)message, caller, now);
+    }
+
+    // Access control narrows the watch request to the keys that the caller may read. Responses need no filtering, because they
+    // are shared only between requests that select the same keys.
+    private void OnClientRequest(WatchRequest request, Caller caller, long now)
+    {
+        if (caller.Restrict(ref request) is { } denial)
+        {
+            _denials.Log(_node, caller, "Watch", request.Prefix);
+            Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
+        }
+        else
+            _hub.OnRequest(request, new ReplyTarget(new Watcher(Sender, caller.Principal.Credential)), now, caller.Requester);
+    }
+
+    private void Send(long now)
+    {
+        _hub.Flush(now);
+        var (lastResponse, frame) = (default(object), default(Frame));
+        foreach (var (replyTo, response) in _hub.Responses)
+        {
+            var watcher = replyTo.GetAddress<Watcher>();
+            // Withhold the response if the credential was revoked while the request waited. The client's retry is authorized
+            // again.
+            if (watcher.Credential is { IsRevoked: true })
+                continue;
+            // Encode a response only once if consecutive watchers receive the same instance.
+            if (!ReferenceEquals(response, lastResponse))
+                (lastResponse, frame) = (response, _node.Encode(response));
+            watcher.Actor.Tell(frame!, Self);
+        }
+        _hub.Responses.Clear();
+        if (_hub.IsIdle)
+        {
+            Timers.CancelAll();
+            _ticker = null;
+            return;
+        }
+        _ticker ??= new AdaptiveTicker(Timers, BusyTickMs, IdleTickMs);
+        _ticker.IsBusy = _hub.IsBusy;
+        foreach (var (member, request) in _hub.PollRequests)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+        _hub.PollRequests.Clear();
+        if (_hub.KeysToRead.Count > 0)
+        {
+            var self = Self;
+            PendingRequest[] gets =
+            [
+                .. _hub.KeysToRead.Select(key => new WatchedGet(key, self) { IsInternal = true, Flow = Flow.Watches }),
+            ];
+            _hub.KeysToRead.Clear();
+            _node.Peers[_node.Self].Coordinator.Tell((IReadOnlyList<PendingRequest>)gets, Self);
+        }
+    }
+
+    private sealed class WatchedGet(Key key, IActorRef hub)
+        : PendingRequest(key, Operation.Get with { ReturnsExpiry = true }, GetTimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => hub.Tell(new GetCompleted(Key, result), ActorRefs.NoSender);
+    }
+
+    private sealed record GetCompleted(Key Key, OperationResult Result);
+
+    private sealed record Watcher(IActorRef Actor, Credential? Credential);
+}

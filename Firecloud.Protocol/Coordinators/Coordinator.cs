@@ -1,0 +1,472 @@
+// The coordinator combines two components of a node. The gateway handles requests from local clients, and the proposer serves
+// owned shards and quorum reads. The coordinator also batches messages, keeps each gateway's requests in order and forwards
+// requests. It performs no I/O, so the simulator and the actor run the same code.
+//
+// Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. This
+// combines messages into few frames under load, and lets an idle node respond without waiting for a timer.
+using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Coordinators.Shards;
+using Firecloud.Protocol.Coordinators.Throttling;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Coordinators;
+
+/// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
+internal sealed class CoordinatorOutput
+{
+    /// <summary>Gets the requests for replicas, each with its recipients. The recipients may include the local replica.</summary>
+    public List<(MemberSet Members, ReplicaRequest Request)> ToReplicas { get; } = [];
+
+    /// <summary>Gets the request batches for the coordinators of other members.</summary>
+    public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
+
+    /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
+    public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
+
+    /// <summary>
+    /// Gets or sets the responses to the replicas' refresh requests. The recipients may include the local replica.
+    /// </summary>
+    public (int Member, RefreshResponse Response)[] RefreshResponses { get; set; } = [];
+}
+
+/// <summary>The capacity limits and intervals of a coordinator.</summary>
+/// <param name="Gateway">The limits of the coordinator's gateway.</param>
+/// <param name="Proposer">The limits of the coordinator's proposer.</param>
+/// <param name="MaxGateways">The maximum number of remote gateways whose batch sequence numbers are tracked.</param>
+/// <param name="FrameSize">The approximate maximum size of one outgoing batch, in bytes.</param>
+internal sealed record CoordinatorLimits(GatewayLimits Gateway, ProposerLimits Proposer, int MaxGateways, int FrameSize)
+{
+    /// <summary>Gets the interval between timer ticks on an idle node, in milliseconds.</summary>
+    public int TickMs { get; init; }
+}
+
+/// <summary>The state machine that executes or forwards the requests that arrive at one node.</summary>
+internal sealed class Coordinator
+{
+    private const int MaxAnnouncementRecipients = 256;
+    private const int ExpirationGetTimeoutMs = 2000;
+
+    /// <summary>
+    /// The threshold for detecting a process pause, in milliseconds. A timer tick that is late by more than this indicates a
+    /// pause.
+    /// </summary>
+    private const int PauseThresholdMs = 500;
+
+    /// <summary>
+    /// The time for which a gateway receives shard ownership announcements after its last request, in milliseconds.
+    /// </summary>
+    private const int RecentGatewayWindowMs = 1000;
+
+    private readonly CoordinatorLimits _limits;
+    private readonly int _self;
+    private readonly Rules _rules;
+    private readonly ulong _boot;
+    private readonly GatewayTable _gateways;
+    private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
+    private readonly ForwardedRequests _forwardedRequests;
+    private readonly ClientRequestQueue _clientRequests;
+    private readonly LockResolver _resolver;
+    private readonly PullTable _pulls;
+    private Configuration _configuration;
+    private ProposerContext _context;
+    private Admission _admission;
+    private long _epochGraceEndMs = long.MinValue;
+    private long _lastInputMs = long.MaxValue;
+
+    /// <summary>Creates the coordinator of one member.</summary>
+    /// <param name="configuration">The initial cluster configuration.</param>
+    /// <param name="self">The index of the local member.</param>
+    /// <param name="boot">
+    /// The random boot ID for this coordinator's ballots. The ID is visible to clients as part of each version.
+    /// </param>
+    /// <param name="limits">The capacity limits and intervals.</param>
+    /// <param name="jitter">The random number generator for retry jitter.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules. Tests pass faulty rules here.</param>
+    /// <param name="gatewayId">
+    /// The ID of the local gateway. Tests pass null to use the boot ID. The ID must be kept secret from clients, because a client
+    /// could use it to mark one of this node's requests as already applied.
+    /// </param>
+    public Coordinator(
+        Configuration configuration,
+        int self,
+        ulong boot,
+        CoordinatorLimits limits,
+        Random jitter,
+        Rules? rules = null,
+        ulong? gatewayId = null
+    )
+    {
+        _rules = rules ?? Rules.Protocol;
+        (_configuration, _self, _boot, _limits) = (configuration, self, boot, limits);
+        Proposer = new Proposer(configuration, self, boot, limits.Proposer, _rules);
+        _context = Proposer.Context;
+        _admission = new Admission(Proposer);
+        Gateway = new Gateway(configuration, self, gatewayId ?? boot, limits.Gateway, jitter, _rules);
+        _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
+        _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
+        _context.Router = Gateway.Router;
+        _pulls = new PullTable(Gateway, limits.Gateway.MaxPending);
+        _gateways = new GatewayTable(limits.MaxGateways);
+        _forwardedRequests = new ForwardedRequests(
+            limits.Proposer.MaxInFlightCalls,
+            limits.Gateway.AttemptTimeoutMs,
+            _clientRequests.Release
+        );
+    }
+
+    /// <summary>Gets the epoch of the coordinator's current configuration.</summary>
+    public uint Epoch => _configuration.Epoch;
+
+    public Proposer Proposer { get; private set; }
+
+    public Gateway Gateway { get; }
+
+    /// <summary>
+    /// Gets or sets a callback that receives each request of a remote gateway when this node has finished with it. The reply is
+    /// null if the request was forwarded to the shard owner.
+    /// </summary>
+    public Action<RemoteRequest, Reply?>? RemoteRequestEnded { get; set; }
+
+    /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
+    public bool HasClientRequests => !_clientRequests.IsIdle;
+
+    /// <summary>
+    /// Gets a value indicating whether any local or remote client request is queued because of the in-flight limit.
+    /// </summary>
+    public bool HasBacklog => Gateway.Queue.HasBacklog || _clientRequests.HasBacklog;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the node has joined a cluster. While false, requests from remote gateways are
+    /// refused.
+    /// </summary>
+    public bool IsReady { get; set; }
+
+    /// <summary>
+    /// Switches to the configuration of a new epoch and gives up the ownership of all shards. The local gateway keeps its pending
+    /// requests. Out-of-order request batches from remote gateways are still detected after the switch.
+    /// </summary>
+    /// <param name="configuration">The new configuration, which the local replica must already have installed.</param>
+    public void Adopt(Configuration configuration)
+    {
+        if (configuration.Epoch <= _configuration.Epoch)
+            return;
+        _configuration = configuration;
+        _pulls.OnEpochChanged();
+        Proposer.StepDownAll();
+        _admission.CompleteVerifications();
+        Proposer = Proposer.CreateForNextEpoch(configuration);
+        (_context, _admission) = (Proposer.Context, new Admission(Proposer));
+        Gateway.Adopt(configuration);
+        if (configuration.Placement.HasOtherCells)
+            _epochGraceEndMs = _context.NowMs + _limits.Gateway.QuorumGraceMs;
+        foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
+            QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
+    }
+
+    /// <summary>Submits a request from a local client to the node's gateway.</summary>
+    public void Submit(PendingRequest pending) => Gateway.Submit(pending);
+
+    /// <summary>Handles a batch of requests from the gateway of another node or of a client.</summary>
+    /// <param name="batch">The received batch.</param>
+    /// <param name="replyTo">The destination of the replies.</param>
+    /// <param name="from">The authenticated identity of the sender.</param>
+    public void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from = default)
+    {
+        var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
+        if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
+            return;
+        peer.LastSerial = batch.Serial;
+        peer.LastUsedMs = _context.NowMs;
+        foreach (var request in batch.Requests)
+        {
+            var remote = new RemoteRequest(peer, request, _context.NowMs);
+            // Requests from members bypass the client queue. Use the sender's stored identity to decide, not the identity in this
+            // batch. Otherwise, a sender that has just become a member would bypass the queue and overtake its own waiting
+            // requests.
+            var isFromMember = peer.From is { Principal: null, IsOfOtherCell: false };
+            var bypassesQueue = !IsReady || isFromMember || request.ValidationError is not null;
+            if (bypassesQueue)
+                Start(remote);
+            else
+                _clientRequests.Submit(remote);
+        }
+    }
+
+    /// <summary>
+    /// Handles replies from another coordinator. Replies to forwarded requests are relayed to the original gateway.
+    /// </summary>
+    public void OnReplies(ReplyBatch batch)
+    {
+        foreach (var reply in batch.Replies)
+        {
+            if (_forwardedRequests.Take(reply) is { } forwarded)
+                QueueReply(forwarded.Gateway, reply);
+            else
+                Gateway.OnReply(batch.From, reply);
+        }
+    }
+
+    /// <summary>
+    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator's next ballots must exceed
+    /// these promises, or the replica would reject its writes.
+    /// </summary>
+    public void OnPromises(IReadOnlyList<Ballot> promised)
+    {
+        for (var shard = 0; shard < promised.Count; shard++)
+        {
+            if (!promised[shard].IsNone)
+                Proposer.ObserveBallot(shard, promised[shard]);
+        }
+    }
+
+    /// <summary>Handles the ballots and chosen versions that another shard owner has announced.</summary>
+    public void OnAnnouncements(AnnouncementBatch batch)
+    {
+        foreach (var announcement in batch.Announcements)
+        {
+            Gateway.OnAnnouncement(batch.From, announcement);
+            Proposer.ObserveBallot(announcement.Shard, announcement.Ballot);
+        }
+    }
+
+    /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
+    public void OnRefresh(RefreshRequest request)
+    {
+        Proposer.Refreshes.Start(request);
+        foreach (var key in request.Expired)
+        {
+            if (request.From == _self && _configuration.GetRole(key.Shard(_configuration.Shards)) == ShardRole.Exporting)
+                // The key's new cell may not have the record yet. A get makes that cell fetch it and check its expiration.
+                Gateway.Submit(new PendingCall(key, Operation.Get, ExpirationGetTimeoutMs) { IsInternal = true });
+        }
+    }
+
+    /// <summary>
+    /// Updates the sets of reachable and suspected members. The sets are routing hints, and safety does not depend on them.
+    /// </summary>
+    /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
+    /// <param name="suspected">
+    /// The members that have recently stopped responding. Requests avoid these members, but their votes still
+    /// count.
+    /// </param>
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
+    {
+        Proposer.SetReachable(members, suspected);
+        Gateway.SetReachable(members, suspected);
+        // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot
+        // observe the owner's failure and would otherwise wait for a timeout.
+        foreach (var lost in _forwardedRequests.TakeLost(members - suspected))
+            QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
+    }
+
+    /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
+    public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
+
+    /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
+    public long WallMs
+    {
+        set => _context.WallMs = value;
+    }
+
+    /// <summary>
+    /// Advances the clock before an input is processed. After a process pause, the coordinator gives up all shards, because other
+    /// nodes may have taken them over in the meantime. The pause threshold grows under CPU starvation, because the other nodes
+    /// then extend their timeouts too.
+    /// </summary>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void Wake(long nowMs)
+    {
+        if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
+            Proposer.StepDownAll();
+        _context.Calls.NowMs = nowMs;
+        _lastInputMs = nowMs;
+    }
+
+    /// <summary>
+    /// Gets a value indicating whether a message may become due without any further input, such as a hedged read, a delayed
+    /// Accept or a paced batch. If true, the hosting actor must call <see cref="Flush"/> again within a few milliseconds.
+    /// </summary>
+    public bool NeedsRecheck =>
+        _context.Calls.HedgedReads is { MayNeedHedging: true } or { HasUnsent: true }
+        || _context.DelayedAccepts.HasUnsent
+        || Proposer.Outbox.ToAll.Count > 0
+        || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);
+
+    /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnTick(long nowMs)
+    {
+        Gateway.OnTick(nowMs);
+        Proposer.OnTick(nowMs);
+        _pulls.OnTick(nowMs);
+        _forwardedRequests.OnTick(nowMs);
+        _clientRequests.OnTick(nowMs);
+        _clientRequests.StartWaiting(nowMs);
+    }
+
+    /// <summary>
+    /// Returns the reply targets of the recently active gateways. These gateways receive announcements of the latest chosen
+    /// versions.
+    /// </summary>
+    public IEnumerable<ReplyTarget> GetRecentGateways() =>
+        _gateways.GetRecent(_context.NowMs - RecentGatewayWindowMs, MaxAnnouncementRecipients).Select(g => g.ReplyTo);
+
+    /// <summary>
+    /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.
+    /// </summary>
+    public AnnouncementBatch? TakeAnnouncements()
+    {
+        var announcements = Proposer.Outbox.TakeAnnouncements();
+        // The local gateway also needs the announcements, which carry the latest chosen versions. Without them, a request that
+        // started on another node and is retried here could have an unknown outcome.
+        foreach (var announcement in announcements)
+            Gateway.OnAnnouncement(_self, announcement);
+        return announcements.Count == 0 ? null : new AnnouncementBatch(_self, announcements);
+    }
+
+    /// <summary>Completes a batch of inputs and collects the resulting messages.</summary>
+    /// <returns>The messages that the caller must send.</returns>
+    public CoordinatorOutput Flush()
+    {
+        var output = new CoordinatorOutput();
+        _admission.CompleteVerifications();
+        _resolver.Resolve(_context.LockWaits.Overdue, _context.WallMs);
+        foreach (var pull in Drain(Proposer.Outbox.Pulls))
+            _pulls.Start(pull, _context.NowMs);
+        _clientRequests.StartWaiting(_context.NowMs);
+        Gateway.StartWaiting(); // Large requests are paced, and the next one may be due now.
+        _clientRequests.StartWaiting(_context.NowMs);
+        RunLocally();
+        Proposer.Flush();
+        Proposer.Refreshes.Complete(output);
+        var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
+        SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
+        var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);
+        SendToReplicas(otherMembers, delayed);
+        var (recipients, reads) = _context.Calls.HedgedReads.TakeBatch(_context.NowMs, _context.Reachability.Responsive);
+        SendToReplicas(recipients, reads);
+        for (var member = 0; member < _configuration.Members.Count; member++)
+        {
+            SendToReplicas([member], Drain(Proposer.Outbox.ToMember[member]));
+            if (member == _self)
+                continue;
+            foreach (var part in Batching.Split(Gateway.TakeBatch(member, _context.NowMs), _limits.FrameSize))
+                output.ToCoordinator.Add((member, Gateway.CreateBatch(part)));
+        }
+        foreach (var peer in _gatewaysWithReplies)
+        {
+            foreach (var replies in (ReadOnlySpan<Reply[]>)[Drain(peer.Replies), Drain(peer.InvalidReplies)])
+            {
+                foreach (var part in Batching.Split(replies, _limits.FrameSize))
+                    output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
+            }
+        }
+        _gatewaysWithReplies.Clear();
+        return output;
+
+        void SendToReplicas(MemberSet members, ReplicaItem[] items)
+        {
+            if (items.Length == 0)
+                return;
+            var request = new ReplicaRequest(_self, _configuration.Epoch, _boot, items);
+            foreach (var part in Batching.Split(request, _limits.FrameSize))
+                output.ToReplicas.Add((members, part));
+        }
+    }
+
+    private void Start(RemoteRequest remote)
+    {
+        if (IsReady)
+            _admission.Submit(remote);
+        else
+            Proposer.Refuse(remote.Request, remote);
+    }
+
+    // Passes requests and replies directly between the local gateway and the local proposer until both outboxes are empty.
+    private void RunLocally()
+    {
+        var requests = Gateway.Outbox[_self];
+        var replies = Proposer.Outbox.Replies;
+        while (requests.Count > 0 || replies.Count > 0)
+        {
+            foreach (var request in Drain(requests))
+                Proposer.Submit(request, LocalOrigin.Instance);
+            foreach (var (origin, reply) in Drain(replies))
+            {
+                if (origin is RemoteRequest remote)
+                    ReplyOrForward(remote, reply);
+                else
+                    Gateway.OnReply(_self, reply);
+            }
+            _clientRequests.StartWaiting(_context.NowMs);
+        }
+    }
+
+    // Forwards a request to the shard owner if the reply is a redirect, because the gateway may be unable to reach the owner. Any
+    // other reply is returned to the gateway. A forwarded request travels in this node's batches, so it may overtake the
+    // gateway's other requests.
+    private void ReplyOrForward(RemoteRequest remote, Reply reply)
+    {
+        var responsive = _context.Reachability.Responsive;
+        var mustForward = remote.IsForwardable && reply.Status == ReplyStatus.Redirect;
+        var owner = mustForward ? _configuration.GetOwner(reply.Shard, reply.Ballot, responsive) : -1;
+        if (owner < 0 || !responsive.Contains(owner))
+        {
+            _clientRequests.Release(remote);
+            if (reply.Status != ReplyStatus.Waiting)
+                RemoteRequestEnded?.Invoke(remote, reply);
+            QueueReply(remote.Gateway, reply);
+            return;
+        }
+        var request = remote.Request with
+        {
+            Mode = (remote.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward,
+            PrincipalTag = remote.PrincipalTag,
+        };
+        // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
+        // these fields, and the shard owner would trust them.
+        if (request.Operation.IsRead)
+            request = request with { FirstAttemptBallot = Ballot.None, Floor = RecordVersion.None };
+        if (owner == _self)
+        {
+            remote.IsForwardable = false;
+            Proposer.Submit(request, remote);
+            return;
+        }
+        RemoteRequestEnded?.Invoke(remote, null);
+        if (_forwardedRequests.TryAdd(remote, owner, _context.NowMs))
+            Gateway.Outbox[owner].Add(request);
+    }
+
+    private Reply CreateUndecidedReply(Request request) =>
+        new()
+        {
+            Id = request.Id,
+            Attempt = request.Attempt,
+            Status = ReplyStatus.Deposed,
+            Shard = request.Key.Shard(_configuration.Shards),
+            VotesReachable = _context.Reachability.Votes,
+        };
+
+    private void QueueReply(GatewayPeer peer, Reply reply)
+    {
+        // Every shard move starts a new epoch, which briefly has no quorum. Report NotReady during that time, so that the remote
+        // gateway retries the request instead of refusing it.
+        if (reply.Status == ReplyStatus.NoQuorum && _context.NowMs < _epochGraceEndMs)
+            reply = reply with { Status = ReplyStatus.NotReady };
+        (reply.Status == ReplyStatus.Invalid ? peer.InvalidReplies : peer.Replies).Add(reply);
+        _gatewaysWithReplies.Add(peer);
+    }
+
+    private static T[] Drain<T>(List<T> list)
+    {
+        var items = list.ToArray();
+        list.Clear();
+        return items;
+    }
+}

@@ -1,0 +1,15 @@
+namespace Firecloud.Protocol.Coordinators.Origins;
+
+/// <summary>
+/// The source of a request, which determines where the coordinator sends the reply. An origin is a <see cref="LocalOrigin"/> or a
+/// <see cref="RemoteRequest"/>.
+/// </summary>
+internal interface IRequestOrigin;
+
+/// <summary>The origin of the requests that come from the coordinator's own gateway.</summary>
+internal sealed class LocalOrigin : IRequestOrigin
+{
+    public static readonly LocalOrigin Instance = new();
+
+    private LocalOrigin() { }
+}

@@ -1,0 +1,183 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>
+/// Loads the record of a key into a shard owner's cache. The record comes from a Prepare call, or from the previous cell if the
+/// shard is being imported and the Prepare call finds none.
+/// </summary>
+internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, ShardKeys keys, LeaseStarts leaseStarts)
+{
+    public void Start(KeyState state, Request? initiator = null) =>
+        state.PendingPrepare = context.Calls.StartPrepare(owner, state.Key, initiator);
+
+    /// <summary>Queues a request until the record of its key is known.</summary>
+    public void Wait(KeyState state, PendingOperation pendingOperation)
+    {
+        state.Waiting.Add(pendingOperation);
+        if (state.PendingPrepare is null)
+            Start(state, pendingOperation.Request);
+        context.Calls.ReserveMemory(state.PendingPrepare!, pendingOperation.Request);
+    }
+
+    public void OnPrepared(RecordCall call)
+    {
+        call.IsDone = true;
+        context.Calls.Remove(call); // Release the call's memory first, so that it cannot make the waiting requests fail as busy.
+        leaseStarts.OnBallotPromised();
+        if (FindWaiting(call) is not { } state)
+            return;
+        var (votes, rules) = (context.Configuration.Votes, context.Rules);
+        var newest = call.GetNewest(votes, rules).Record;
+        var isAbsentFromCell = !newest.Exists && state.Latest is null;
+        if (isAbsentFromCell && owner.Role == ShardRole.Importing)
+        {
+            StartPull(state, call);
+            return;
+        }
+        state.PendingPrepare = null;
+        if (rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
+        {
+            // A newer owner wrote this record, so this node has lost the shard. Step down and redirect the waiting requests.
+            owner.ObserveBallot(newest.Version.Ballot);
+            owner.StepDown();
+            return;
+        }
+        if (!rules.KeyCache.IsPrepareObsolete(state.Latest))
+        {
+            var isDecided = call.IsAcceptedByQuorum(votes, newest.Version, rules);
+            Load(state, newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)), isDecided);
+        }
+        owner.OnLoaded(state, call.Initiator);
+    }
+
+    /// <summary>Returns the state of the key that the given Prepare call is loading, or null if the call is obsolete.</summary>
+    public KeyState? FindWaiting(RecordCall prepare) =>
+        keys.Find(prepare.Key) is { } state && state.PendingPrepare == prepare ? state : null;
+
+    /// <summary>
+    /// Sends an interim reply to the requests that wait for the record from the previous cell, so that they stop counting towards
+    /// their gateways' in-flight limits.
+    /// </summary>
+    /// <param name="prepare">The Prepare call that found no record in this cell.</param>
+    /// <param name="notifiedCount">The number of waiting requests that have already received this reply.</param>
+    /// <returns>The number of waiting requests.</returns>
+    public int NotifyWaiting(RecordCall prepare, int notifiedCount)
+    {
+        var requests = FindWaiting(prepare)?.Waiting ?? [];
+        foreach (var waiting in requests.Skip(notifiedCount))
+            context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, ReplyStatus.Waiting));
+        return requests.Count;
+    }
+
+    /// <summary>
+    /// Rejects the requests that wait for the record from the previous cell. The fetch continues and can serve their retries.
+    /// </summary>
+    public void RefuseWaiting(RecordCall prepare, ReplyStatus status)
+    {
+        context.Calls.ReleaseMemory(prepare);
+        prepare.Initiator = null;
+        if (FindWaiting(prepare) is { } state)
+            Refuse(state, status);
+    }
+
+    /// <summary>
+    /// Handles the result of pulling a record from the shard's previous cell, after a Prepare call found none in this cell.
+    /// </summary>
+    public void OnPulled(RecordCall prepare, in OperationResult result)
+    {
+        context.Calls.ReleaseMemory(prepare);
+        if (FindWaiting(prepare) is not { } state)
+            return;
+        state.PendingPrepare = null;
+        if (result.Kind != ResultKind.Done || CellCodec.DecodePulled(result.Value) is not var (pulled, purgeWatermark))
+        {
+            // A timeout or a busy result does not prove that the source cell is unavailable. Reply Busy, so that the gateways
+            // retry.
+            var status = result.Reason is RefusalCode.TimedOut or RefusalCode.Busy
+                ? ReplyStatus.Busy
+                : ReplyStatus.SourceUnavailable;
+            if (status == ReplyStatus.Busy || !TryLoadFromBackup(state, prepare))
+                Refuse(state, status);
+            return;
+        }
+        // The cell from which the shard is moving may return a different record if it is read again. A quorum of this cell must
+        // therefore accept the record before it is used.
+        Load(state, context.Rules.Moves.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists);
+        owner.OnLoaded(state, prepare.Initiator);
+    }
+
+    /// <summary>
+    /// Writes the value from a backup, unless the key's record has survived the data loss and is at least as new. The operation
+    /// is idempotent.
+    /// </summary>
+    public void Restore(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var (placement, latest) = (context.Configuration.Placement, state.Latest!);
+        var wasPulled = latest.Exists && latest.Modified.Ballot.Epoch < placement.Incarnation;
+        var isUpToDate = wasPulled && latest.Modified >= pending.Request.Operation.ExpectedVersion;
+        if (placement.AwaitsRestore && !isUpToDate)
+            WriteFromBackup(state, pending.Request, latest, pending);
+        else
+            owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
+    }
+
+    // Called when the shard's previous cell is unavailable. If a restore request is waiting for the key, its value is written
+    // first, so that the other waiting requests do not see the key as absent.
+    private bool TryLoadFromBackup(KeyState state, RecordCall prepare)
+    {
+        if (
+            state.Waiting.Select(waiting => waiting.Request).FirstOrDefault(request => request.Operation.IsRestore)
+            is not { } restore
+        )
+            return false;
+        WriteFromBackup(state, restore, Record.Absent(prepare.PurgeWatermark(context.Configuration.Votes, context.Rules)), null);
+        owner.OnLoaded(state, prepare.Initiator);
+        return true;
+    }
+
+    private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
+    {
+        var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.WallMs);
+        owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
+    }
+
+    // Fetching a record from the previous cell also stores it. If the disks are full, reads are therefore refused, including
+    // those that copy the shard. The writes that are allowed on full disks, such as deletes, may still fetch.
+    private void StartPull(KeyState state, RecordCall prepare)
+    {
+        if (!context.Reachability.HasDiskSpace && state.Waiting.All(waiting => waiting.Request.Operation.IsRead))
+        {
+            state.PendingPrepare = null;
+            Refuse(state, ReplyStatus.DiskFull);
+            return;
+        }
+        context.Calls.RetainMemory(prepare);
+        context.Outbox.Pulls.Add(new PendingPull(prepare, context.Configuration.Placement.Map.Shards[owner.Shard]));
+    }
+
+    private void Refuse(KeyState state, ReplyStatus status)
+    {
+        foreach (var waiting in state.TakeWaiting())
+            context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, status));
+    }
+
+    private void Load(KeyState state, Record record, bool isDecided)
+    {
+        state.Latest = record;
+        state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
+        if (isDecided)
+        {
+            state.ChosenUpTo = record.Version;
+            owner.UpdateNewestChosen(record.Version);
+        }
+        else
+        {
+            // An earlier owner may have left this write incomplete. No client may see the record until a quorum has accepted it
+            // under the current ballot.
+            owner.Rewrite(state, record);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>The cached record and the in-flight work that a shard owner tracks for one key under its current ballot.</summary>
+/// <param name="key">The key that this state belongs to.</param>
+/// <param name="cache">The cache that accounts for the size of the key's record.</param>
+internal sealed class KeyState(Key key, KeyCache cache)
+{
+    public Key Key { get; } = key;
+
+    /// <summary>
+    /// Gets or sets the latest record, which may still be in flight. Null until the record has been read or written under the
+    /// current ballot.
+    /// </summary>
+    public Record? Latest
+    {
+        get;
+        set
+        {
+            cache.OnRecordReplaced(field, value);
+            field = value;
+        }
+    }
+
+    /// <summary>Gets or sets the time at which the shard owner considers the value's lease to start, in monotonic ms.</summary>
+    public long KnownSinceMs { get; set; }
+
+    /// <summary>
+    /// Gets or sets the key's latest chosen (committed) version. Earlier versions with the current ballot also count as chosen.
+    /// </summary>
+    public RecordVersion ChosenUpTo { get; set; }
+
+    // Allocated lazily, because the cache can hold 100,000 keys and few of them have waiting requests.
+    private List<PendingOperation>? _waiting;
+
+    public RecordCall? PendingPrepare { get; set; }
+
+    /// <summary>Gets the requests that are waiting for the Prepare call, in arrival order.</summary>
+    public List<PendingOperation> Waiting => _waiting ??= [];
+
+    /// <summary>Gets or sets the requests that are waiting for a transaction's lock, or null if there are none.</summary>
+    public LockQueue? LockQueue { get; set; }
+
+    /// <summary>
+    /// Gets or sets the deadline of the last long-timeout transaction lock that blocked a request, or null. The deadline is kept
+    /// with the key, because such a lock can outlast the waiting requests.
+    /// </summary>
+    public LongLock? LongLock { get; set; }
+
+    /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
+    public SmallList<AcceptCall> InFlight;
+
+    /// <summary>
+    /// Gets or sets the latest Accept call under the current ballot. The property is reset to null when the call finishes. A
+    /// call that writes a tombstone is kept until the tombstone is purged.
+    /// </summary>
+    public AcceptCall? LastAccept { get; set; }
+
+    /// <summary>The replies that are waiting for a Confirm call or for their version to be chosen.</summary>
+    public SmallList<DeferredReply> DeferredReplies;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the owner must rewrite the record under a new version after reading it. This is
+    /// needed when a replica rejects the current version because it is older than a tombstone that the replica has purged.
+    /// </summary>
+    public bool NeedsRewrite { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether a replica has reported the value as expired. The owner checks the expiration after
+    /// it has read the record.
+    /// </summary>
+    public bool NeedsExpiryCheck { get; set; }
+
+    /// <summary>Gets or sets the number of accesses since the last eviction pass, capped at 2.</summary>
+    public int AccessCount { get; set; }
+
+    /// <summary>
+    /// Gets a value indicating whether the key has no pending work and can be evicted from the cache. Pending work includes
+    /// calls, replies and a tombstone that is waiting to be purged.
+    /// </summary>
+    public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
+
+    /// <summary>Gets a value indicating whether a Prepare call, a request or a reply is pending for the key.</summary>
+    public bool HasWaitingRequests =>
+        PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0 || LockQueue is not null;
+
+    /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
+    public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };
+
+    /// <summary>Removes and returns the requests that were waiting for the Prepare call.</summary>
+    public List<PendingOperation> TakeWaiting()
+    {
+        var waiting = Waiting;
+        _waiting = null;
+        return waiting;
+    }
+
+    /// <summary>Returns the undecided Accept call of the given request, or null if there is none.</summary>
+    public AcceptCall? FindInFlight(RequestId request)
+    {
+        for (var i = 0; i < InFlight.Count; i++)
+        {
+            if (InFlight[i].PendingOperation?.Request.Id == request)
+                return InFlight[i];
+        }
+        return null;
+    }
+
+    /// <summary>
+    /// Drops the reference to a finished Accept call, so that the call can be garbage-collected. The reference is kept if the
+    /// call wrote a tombstone that has not been purged yet.
+    /// </summary>
+    public void Release(AcceptCall call)
+    {
+        if (LastAccept == call && !call.AwaitsPurge)
+            LastAccept = null;
+    }
+}

@@ -1,0 +1,168 @@
+using Firecloud.Protocol.Coordinators.Quorums;
+using Firecloud.Protocol.Coordinators.Throttling;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>
+/// The state that all shard owners of one coordinator share, including its identity, clocks, in-flight calls and outbox.
+/// </summary>
+internal sealed class ProposerContext
+{
+    public ProposerContext(
+        Configuration configuration,
+        int self,
+        ulong boot,
+        ProposerLimits limits,
+        Rules rules,
+        ProposerContext? previous
+    )
+    {
+        (Configuration, Self, Boot, Limits, Rules) = (configuration, self, boot, limits, rules);
+        Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4);
+        Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
+        DelayedAccepts = new DelayedAccepts(configuration.Votes.AllMembers, self, limits.AcceptDelayMs);
+        Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
+        Reachability = new Reachability(configuration, self);
+        (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
+        Router = previous?.Router;
+        ThrottledWrites = previous?.ThrottledWrites ?? 0;
+        Leases = previous?.Leases ?? new LeaseClock();
+        // Release the expiration throttle slowly, because a higher write rate causes more expirations only one TTL later.
+        ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
+        PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
+        // Throttle the creation of transaction commit slots only if their cleanup cannot keep up, which means that one cleanup
+        // pass lasts for the entire cleanup interval.
+        var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
+        SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
+        Pages = previous?.Pages ?? new PageThrottle();
+        (LockWaits, TransactionCounters) = (
+            new LockWaitTable(limits),
+            previous?.TransactionCounters ?? new TransactionCounters()
+        );
+    }
+
+    public Configuration Configuration { get; }
+
+    /// <summary>Gets the index of the local member.</summary>
+    public int Self { get; }
+
+    public ulong Boot { get; }
+
+    public ProposerLimits Limits { get; }
+
+    public Rules Rules { get; }
+
+    public Reachability Reachability { get; }
+
+    public QuorumCallTable Calls { get; }
+
+    public ProposerOutbox Outbox { get; }
+
+    public DelayedAccepts DelayedAccepts { get; }
+
+    /// <summary>Gets the record cache that all shards share.</summary>
+    public KeyCache Cache { get; }
+
+    /// <inheritdoc cref="QuorumCallTable.NowMs"/>
+    public long NowMs => Calls.NowMs;
+
+    /// <summary>
+    /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. A value of 0 disables
+    /// wall-clock expiration.
+    /// </summary>
+    public long WallMs { get; set; }
+
+    public LeaseClock Leases { get; }
+
+    /// <summary>Gets the throttle for the writes that give a key an expiration time.</summary>
+    public WriteThrottle ExpirationThrottle { get; }
+
+    /// <summary>Gets the throttle for deletes, which follows the rate at which the slowest member accepts tombstones.</summary>
+    public WriteThrottle PurgeThrottle { get; }
+
+    /// <summary>
+    /// Gets the throttle for creating commit slots. A transaction creates its commit slot before it locks any key.
+    /// </summary>
+    public WriteThrottle SlotThrottle { get; }
+
+    public PageThrottle Pages { get; }
+
+    public BulkWritePacer BulkWrites { get; } = new();
+
+    /// <summary>
+    /// Gets or sets the total size of all expired values, in the units of <see cref="WriteThrottle.CountItems"/>.
+    /// </summary>
+    public long ExpiredValueItems { get; set; }
+
+    /// <summary>Gets or sets the number of writes that were throttled by asking the gateway to delay the result.</summary>
+    public long ThrottledWrites { get; set; }
+
+    /// <summary>Gets or sets the router of the local gateway, which knows the cells that are unavailable.</summary>
+    public CellRouter? Router { get; set; }
+
+    public LockWaitTable LockWaits { get; }
+
+    public TransactionCounters TransactionCounters { get; }
+
+    /// <summary>
+    /// Gets the highest sequence number that this coordinator has assigned to a version in any shard. Every version that it
+    /// assigns from now on has a higher number.
+    /// </summary>
+    public ulong LastSequence { get; private set; }
+
+    /// <summary>
+    /// Assigns a new version whose sequence number is higher than any that this coordinator has assigned in any shard.
+    /// </summary>
+    /// <param name="ballot">The current ballot of the shard.</param>
+    public RecordVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
+
+    /// <summary>
+    /// Accounts for the background work that a write will cause, such as expiration or tombstone purging, and returns how long to
+    /// delay the write's result, in milliseconds.
+    /// </summary>
+    public int Throttle(Request request, Record? previous, Record record)
+    {
+        var isPage = PageKeys.Contains(request.Key.Span);
+        var delayMs =
+            ReservedKeys.Contains(request.Key) && !isPage
+                ? ThrottleSlot(request, record)
+                : ThrottleKey(request, previous, record);
+        if (isPage)
+            Pages.OnPageWritten(request.Id.Client, record, NowMs);
+        else if (request.Operation.Kind == OperationKind.Finish)
+            delayMs = Math.Max(delayMs, Pages.GetDelayMs(request, NowMs));
+        ThrottledWrites += delayMs > 0 ? 1 : 0;
+        return Math.Max(delayMs, BulkWrites.GetDelayMs(request.Operation, NowMs));
+    }
+
+    // Commit slots are the only reserved keys throttled here, because delaying a distributed lock would use up its lease.
+    private int ThrottleSlot(Request request, Record record)
+    {
+        if (!TransactionKeys.IsSlot(request.Key.Span))
+            return 0;
+        if (record.IsTombstone)
+            SlotThrottle.OnProgress(1, NowMs);
+        var isCreation = request.Operation.IsBlind && record.Value.AsSpan().SequenceEqual(CommitRecord.Empty);
+        return isCreation ? SlotThrottle.Charge(request.Id.Client, 1, NowMs) : 0;
+    }
+
+    // Throttles deletes and writes that add an expiration. Renewing an expiration is exempt, because it adds no background work.
+    private int ThrottleKey(Request request, Record? previous, Record record)
+    {
+        WriteThrottle? throttle = null;
+        if (record.IsTombstone && request.Operation.DeletesKey)
+            throttle = PurgeThrottle;
+        else if (record.EffectiveExpiresAt != 0 && previous is not { EffectiveExpiresAt: not 0 })
+            throttle = ExpirationThrottle;
+        var delayMs = throttle?.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), NowMs) ?? 0;
+        // Do not delay a conditional write with a short TTL, such as SET NX PX. It may acquire an application's lock, which could
+        // expire during the delay.
+        var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - WallMs < WriteThrottle.MinDelayedLockMs;
+        return expiresSoon && request.Operation is { IsBlind: false, Step: null } ? 0 : delayMs;
+    }
+}

@@ -1,0 +1,65 @@
+using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>
+/// The outgoing messages of a coordinator. The proposer adds messages, and the hosting actor removes and sends them.
+/// </summary>
+internal sealed class ProposerOutbox(int members, int maxBatches)
+{
+    private readonly HashSet<ShardOwner> _toAnnounce = [];
+
+    /// <summary>
+    /// Gets the window that limits the number of write batches in flight. Reads use a separate window in
+    /// <see cref="HedgedReads"/>.
+    /// </summary>
+    public BatchWindow Window { get; } = new(maxBatches);
+
+    /// <summary>Gets the queued Accept and Purge operations, which are sent to all replicas.</summary>
+    public List<ReplicaItem> ToAll { get; } = [];
+
+    public List<ReplicaItem>[] ToMember { get; } = [.. Enumerable.Range(0, members).Select(_ => new List<ReplicaItem>())];
+
+    public List<(IRequestOrigin Origin, Reply Reply)> Replies { get; } = [];
+
+    /// <summary>
+    /// Gets the queued requests to fetch records from the source cell of a shard move. The coordinator submits them to its
+    /// gateway.
+    /// </summary>
+    public List<PendingPull> Pulls { get; } = [];
+
+    public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
+
+    /// <summary>Schedules an announcement of the shard's ballot and latest chosen version.</summary>
+    public void Announce(ShardOwner owner) => _toAnnounce.Add(owner);
+
+    /// <summary>
+    /// Removes and returns the pending announcements, each of which contains a shard's ballot and latest chosen version. Shards
+    /// that this node no longer owns are skipped.
+    /// </summary>
+    public List<Announcement> TakeAnnouncements()
+    {
+        var list = _toAnnounce.Where(o => o.IsOwner).Select(o => new Announcement(o.Shard, o.Ballot, o.NewestChosen)).ToList();
+        _toAnnounce.Clear();
+        return list;
+    }
+
+    /// <summary>
+    /// Removes and returns the queued operations that must be broadcast to every replica. Returns an empty array if too many
+    /// batches are already in flight.
+    /// </summary>
+    public ReplicaItem[] TakeToAll(long nowMs)
+    {
+        if (!Window.Poll(nowMs) || ToAll.Count == 0)
+            return [];
+        // Track the batch by its first operation that expects a response. Purge operations have call ID 0 and receive no
+        // response.
+        var firstCallIndex = ToAll.FindIndex(i => i.CallId != 0);
+        if (firstCallIndex >= 0)
+            Window.OnSent(ToAll[firstCallIndex].CallId, nowMs);
+        ReplicaItem[] items = [.. ToAll];
+        ToAll.Clear();
+        return items;
+    }
+}

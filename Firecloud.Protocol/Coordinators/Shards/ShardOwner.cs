@@ -1,0 +1,478 @@
+// ShardOwner holds one coordinator's ballot, cached keys and in-flight requests for one shard (see "Reads and writes" and
+// "At-most-once execution" in docs/internals/protocol.md). Requests and replica responses may arrive late, twice or never.
+//
+// The cached keys and in-flight requests are discarded when the ballot is lost. The gateways then resolve those requests by
+// retrying them.
+using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Coordinators.Throttling;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>Executes the requests for one shard on one coordinator, taking ownership of the shard when necessary.</summary>
+internal sealed class ShardOwner(ProposerContext context, int shard)
+{
+    private readonly ShardKeys _keys = new(context.Cache, context.Rules);
+    private readonly ReorderedAttempts _reorderedAttempts = new();
+    private readonly ShardBallot _ballot = new(context, shard);
+    private readonly LeaseStarts _leaseStarts = new(context);
+    private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
+
+    // The request that asks a quorum to confirm this node's ballot. It is set only if the node retook the shard to serve reads.
+    private ConfirmCall? _reclaimCall;
+
+    public int Shard { get; } = shard;
+
+    /// <summary>Gets the role that this node's cell has for the shard in the current epoch, such as importing it.</summary>
+    public ShardRole Role { get; } = context.Configuration.GetRole(shard);
+
+    /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
+    public Ballot HighestSeen => _ballot.HighestSeen;
+
+    /// <summary>Gets the coordinator's current ballot, or the empty ballot if it does not own the shard.</summary>
+    public Ballot Ballot => _ballot.Current;
+
+    public bool IsOwner => _ballot.IsOwner;
+
+    /// <summary>
+    /// Gets a value indicating whether this node serves reads as the shard owner. While the node is reacquiring a shard, reads go
+    /// to a quorum instead, so that they do not wait for the replicas to sync the new ballot to disk.
+    /// </summary>
+    public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
+
+    /// <summary>Gets the latest version of the shard that is known to be chosen.</summary>
+    public RecordVersion NewestChosen { get; private set; }
+
+    public int CachedKeyCount => _keys.Count;
+
+    /// <summary>
+    /// Gets or sets the last node in the linked list of this owner's quorum calls. <see cref="QuorumCallTable"/> maintains the
+    /// list.
+    /// </summary>
+    public QuorumCall? LastCall { get; set; }
+
+    public OwnerReplies Replies => field ??= new OwnerReplies(context, this);
+
+    public DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
+
+    public KeyLoader Loader => field ??= new KeyLoader(context, this, _keys, _leaseStarts);
+
+    private TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
+
+    /// <summary>
+    /// Executes a request if this node has a ballot under which the request cannot be applied twice. Otherwise, rejects the
+    /// request, redirects it, or replies with the current ballot.
+    /// </summary>
+    public void Submit(Request request, IRequestOrigin origin)
+    {
+        var minBallot = context.Rules.AtMostOnce.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
+        if (minBallot.Epoch > context.Configuration.Epoch)
+        {
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.NotReady));
+            return;
+        }
+        ObserveBallot(minBallot);
+        if (!IsOwner && context.Reachability.ShouldRedirect(Shard, HighestSeen, request))
+        {
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
+            return;
+        }
+        BecomeOwner();
+        var isReordered = _reorderedAttempts.Contains(request.Id);
+        var isFirstAttempt = context.Rules.AtMostOnce.IsFirstAttempt(request, Ballot, isReordered);
+        var expectsOtherBallot = request.Attempt == 1 && !isFirstAttempt && !isReordered;
+        if (expectsOtherBallot && !request.Operation.IsRead)
+        {
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.BallotMismatch));
+            return;
+        }
+        Execute(new PendingOperation(request, origin, isFirstAttempt));
+    }
+
+    /// <summary>
+    /// Records a ballot that was seen for the shard, and steps down if that ballot is higher than the current one.
+    /// </summary>
+    public void ObserveBallot(Ballot ballot)
+    {
+        if (_ballot.Observe(ballot))
+            StepDown();
+    }
+
+    /// <summary>
+    /// Gives up the ownership of the shard. Requests that have written nothing are redirected. For each in-flight write, the
+    /// gateway is notified that the write may or may not have been applied.
+    /// </summary>
+    public void StepDown() => StepDown(ReplyStatus.Redirect);
+
+    private void StepDown(ReplyStatus unsentStatus)
+    {
+        if (!_ballot.TryRelease())
+            return;
+        DeferredReplies.Clear();
+        context.Calls.RemoveAll(this);
+        foreach (var state in _keys.States)
+            Replies.Abandon(state, unsentStatus);
+        _keys.Clear();
+        _reorderedAttempts.Clear();
+    }
+
+    /// <summary>
+    /// Steps down because no quorum is responsive. Requests that have written nothing are refused, and the gateways of in-flight
+    /// writes are notified so that they retry immediately. Keeping the ballot would risk partially accepted writes, because
+    /// another node may own the shard by the time the quorum returns.
+    /// </summary>
+    public void OnQuorumLost() => StepDown(ReplyStatus.NoQuorum);
+
+    /// <inheritdoc cref="ShardBallot.IsFromEarlierCell"/>
+    public bool IsFromEarlierCell(Ballot ballot) => _ballot.IsFromEarlierCell(ballot);
+
+    /// <summary>Continues the work that was waiting for the record of a key.</summary>
+    /// <param name="state">The state of the key.</param>
+    /// <param name="initiator">The request that started the Prepare call, if any.</param>
+    public void OnLoaded(KeyState state, Request? initiator)
+    {
+        if (state.NeedsRewrite)
+            RefreshCached(state);
+        if (state.NeedsExpiryCheck)
+            CheckReportedExpiry(state);
+        // The request that started the Prepare call needs no separate Confirm call, because a quorum promised the ballot after
+        // that request arrived.
+        foreach (var pendingOperation in state.TakeWaiting())
+        {
+            // Check the capacity again, because each request may copy the value, whose size was unknown at admission.
+            if (context.Calls.IsFull)
+                context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Busy));
+            else
+                ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, initiator));
+        }
+    }
+
+    public void OnConfirmed(ConfirmCall call) => DeferredReplies.OnConfirmed(call);
+
+    /// <summary>
+    /// Handles an Accept call that has reached a quorum. This also commits all earlier in-flight writes to the same key.
+    /// </summary>
+    public void OnAccepted(AcceptCall call)
+    {
+        var state = call.State;
+        var version = call.Record.Version;
+        UpdateNewestChosen(version);
+        state.ChosenUpTo = RecordVersion.Max(state.ChosenUpTo, version);
+        var decided = 0;
+        while (decided < state.InFlight.Count && state.InFlight[decided].Record.Version <= version)
+        {
+            var accept = state.InFlight[decided];
+            decided++;
+            accept.IsDone = true;
+            if (accept.PendingOperation is { } pendingOperation)
+            {
+                var reply = Replies.ForWrite(pendingOperation.Request, accept);
+                context.Outbox.Reply(
+                    pendingOperation.Origin,
+                    accept.DelayMs == 0 ? reply : reply with { DelayMs = accept.DelayMs }
+                );
+            }
+        }
+        state.InFlight.RemoveFirst(decided);
+        DeferredReplies.SendReady(state);
+    }
+
+    /// <summary>
+    /// Handles a replica's rejection of a write whose version is not above the replica's highest purged version. If the rejected
+    /// record is still the key's latest, it is rewritten under a new version.
+    /// </summary>
+    public void OnTooOld(AcceptCall call)
+    {
+        // If the write has already reached a quorum, stop retransmitting it, because the replica that rejected it as too old
+        // would do so again. If the key is no longer cached here, that replica will request a rewrite during anti-entropy.
+        if (call.IsDone)
+            context.Calls.Remove(call);
+        // Rewriting a superseded record would undo the writes that followed it.
+        if (_keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version)
+            Rewrite(call.State, call.Record);
+    }
+
+    /// <summary>Rewrites the latest record of a key under the current ballot, so that every member can store it.</summary>
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Refresh(Key key)
+    {
+        BecomeOwner();
+        var state = _keys.GetOrAdd(key);
+        if (!state.IsIdle)
+            return null;
+        state.NeedsRewrite = true;
+        if (state.Latest is null)
+            Loader.Start(state);
+        else
+            RefreshCached(state);
+        return state;
+    }
+
+    /// <summary>
+    /// Handles a replica's report that a value has expired or a lock is overdue. The owner writes a tombstone only if the value
+    /// has also expired according to the owner's clock.
+    /// </summary>
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Expire(Key key)
+    {
+        BecomeOwner();
+        var state = _keys.GetOrAdd(key);
+        if (state.PendingPrepare is not null || state.InFlight.Count > 0)
+            return null; // The replica will report the key again.
+        state.NeedsExpiryCheck = true;
+        if (state.Latest is null)
+            Loader.Start(state);
+        else
+            CheckReportedExpiry(state);
+        return state;
+    }
+
+    /// <summary>
+    /// Checks whether a tombstone can be purged, which requires it to still be the key's latest record. If so, the key is also
+    /// removed from the cache unless it is in use.
+    /// </summary>
+    /// <returns>True if the tombstone can be purged.</returns>
+    public bool TryReleaseTombstone(AcceptCall call)
+    {
+        var isCurrentBallot = IsOwner && call.Record.Version.Ballot == Ballot;
+        var isNewest = isCurrentBallot && _keys.Contains(call.State) && call.State.Latest == call.Record;
+        if (isNewest && call.State.IsIdle)
+            _keys.Remove(call.State);
+        return isNewest;
+    }
+
+    /// <summary>
+    /// Takes ownership of the shard under a ballot higher than any seen so far. Does nothing if this coordinator is already the
+    /// owner.
+    /// </summary>
+    public void BecomeOwner()
+    {
+        if (!_ballot.TryAcquire())
+            return;
+        Invariant.That(_keys.Count == 0);
+        (_consecutiveReads, _reclaimCall) = (0, null);
+        _leaseStarts.OnBallotAcquired();
+    }
+
+    /// <summary>
+    /// Counts a quorum read, and takes back ownership of the shard after enough consecutive reads. Otherwise, a shard without
+    /// writes would have no owner after a restart or a pause, and every get would need a quorum read.
+    /// </summary>
+    /// <param name="version">The version that the quorum read returned.</param>
+    /// <param name="isLarge">
+    /// True if the value is large. A large value resets the count of consecutive reads, because an owner would have to fetch the
+    /// value from every member of a quorum.
+    /// </param>
+    public void OnRead(RecordVersion version, bool isLarge)
+    {
+        if (IsOwner || context.Limits.ReclaimAfterGets == 0)
+            return;
+        ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
+        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(Shard, HighestSeen);
+        _consecutiveReads = countsTowardsReclaim ? _consecutiveReads + 1 : 0;
+        if (_consecutiveReads < context.Limits.ReclaimAfterGets)
+            return;
+        BecomeOwner();
+        _reclaimCall = context.Calls.StartConfirm(this);
+    }
+
+    private void Execute(PendingOperation pendingOperation)
+    {
+        var state = _keys.GetOrAdd(pendingOperation.Request.Key);
+        state.AccessCount = Math.Min(state.AccessCount + 1, 2);
+        // A request must not overtake requests that are waiting for a Prepare call, because writes to one key execute in arrival
+        // order.
+        if (state.Latest is not null && state.PendingPrepare is null)
+            ExecuteCached(state, pendingOperation);
+        else if (CanWriteBlindly(state, pendingOperation))
+            AcceptBlind(state, pendingOperation);
+        else
+            Loader.Wait(state, pendingOperation);
+    }
+
+    private bool CanWriteBlindly(KeyState state, PendingOperation pending) =>
+        _ballot.AllowsBlindWrites
+        && context.Rules.Moves.AllowsBlindWrites(Role)
+        && context.Rules.KeyCache.CanWriteBlindly(pending.Request, pending.IsFirstAttempt, state.PendingPrepare is not null);
+
+    private void RefreshCached(KeyState state)
+    {
+        state.NeedsRewrite = false;
+        // No rewrite is needed if the latest record is already in flight or is still being retransmitted.
+        var isInFlight = state.LastAccept?.Record == state.Latest;
+        // Rewrite even an absent key, because one member may still store an old value that the others have deleted and purged.
+        // The rewrite then creates a new tombstone, which removes the old value.
+        if (!isInFlight)
+            Rewrite(state, state.Latest!);
+    }
+
+    /// <summary>Executes a request against the cached record of its key.</summary>
+    /// <param name="state">The state of the key, whose record must be known.</param>
+    /// <param name="pendingOperation">The request.</param>
+    /// <param name="confirmed">True if a quorum has confirmed the ballot since the request arrived.</param>
+    public void ExecuteCached(KeyState state, PendingOperation pendingOperation, bool confirmed = false)
+    {
+        var (request, operation) = (pendingOperation.Request, pendingOperation.Request.Operation);
+        if (operation.Kind == OperationKind.Check)
+            Transactions.Check(state, pendingOperation, confirmed);
+        else if (operation.Kind == OperationKind.Finish)
+            Transactions.Finish(state, pendingOperation, confirmed);
+        else if (operation.IsRestore)
+            Loader.Restore(state, pendingOperation, confirmed);
+        else if (TryReplyToRetry(state, pendingOperation, confirmed))
+            return;
+        else if (state.Latest!.Lock is not null && Transactions.TryBlock(state, pendingOperation))
+            return;
+        else if (operation.IsRead)
+            DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
+        else if (operation.Kind == OperationKind.Lock)
+            Transactions.Lock(state, pendingOperation);
+        else
+            ExecuteWrite(state, pendingOperation, confirmed);
+    }
+
+    /// <summary>Replies and returns true if an earlier attempt of a write has been or may have been applied.</summary>
+    public bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
+    {
+        var (request, latest) = (pendingOperation.Request, state.Latest!);
+        if (request.Operation.IsRead)
+            return false;
+        if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
+        {
+            // An earlier attempt of this request is still in flight. Reply with the result of that attempt as soon as its record
+            // is chosen.
+            var written = Replies.ForWrite(request, inFlight);
+            state.DeferredReplies.Add(
+                new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true }
+            );
+            return true;
+        }
+        if (latest.TryFindRequest(request.Id, out var entry))
+        {
+            DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, entry), confirmed);
+            return true;
+        }
+        if (pendingOperation.IsFirstAttempt || !context.Rules.AtMostOnce.MayHaveBeenEvicted(latest, request))
+            return false;
+        // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication list.
+        context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
+        return true;
+    }
+
+    private void ExecuteWrite(KeyState state, PendingOperation pendingOperation, bool confirmed)
+    {
+        var (request, latest) = (pendingOperation.Request, state.Latest!);
+        // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
+        // replaced with a tombstone below.
+        var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
+            ? context.Rules.Expiration.AsExpired(latest)
+            : latest;
+        var decision = Decide(request.Operation, effective) with
+        {
+            RenewsLock = LockOperations.IsRenewal(request.Key, request.Operation),
+        };
+        // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
+        // instead, so that a partially replicated write from an earlier attempt can never take effect.
+        if (!decision.Writes && pendingOperation.IsFirstAttempt)
+        {
+            DeferredReplies.Add(
+                state,
+                pendingOperation,
+                Replies.ForFailedCondition(request, ExpireIfDue(state), decision),
+                confirmed
+            );
+        }
+        else
+        {
+            Accept(state, effective.Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
+            if (TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(decision.Value))
+                context.TransactionCounters.Commits++;
+        }
+    }
+
+    /// <summary>
+    /// Returns the key's latest record, first replacing an expired value with a tombstone. Replies wait until that tombstone is
+    /// chosen, so a value that was reported as expired can never reappear.
+    /// </summary>
+    public Record ExpireIfDue(KeyState state)
+    {
+        var latest = state.Latest!;
+        if (!context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)))
+            return latest;
+        Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
+        return state.Latest!;
+    }
+
+    // Checks a value that a replica reported as expired. Only the owner's clock determines whether the value has expired.
+    private void CheckReportedExpiry(KeyState state)
+    {
+        state.NeedsExpiryCheck = false;
+        var (rules, latest) = (context.Rules, state.Latest!);
+        if (latest.Lock is { } held)
+            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, PrincipalTag: 0));
+        else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
+            Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
+        else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
+        {
+            // The stored expiration time has passed, but the lease is still running on this node, so extend the stored time.
+            // Otherwise, replicas would keep reporting this key as expired and crowd out the keys that really have expired.
+            var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
+            Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
+        }
+        else if (latest.DueAt == 0 && latest.Version.Ballot != Ballot)
+        {
+            // The latest record never expires, so the replica must be reporting an incomplete write by an earlier owner.
+            // Supersede that write, or the replica would keep reporting it.
+            Rewrite(state, latest);
+        }
+    }
+
+    private Decision Decide(Operation operation, Record effective) =>
+        operation.Decide(effective, context.Limits.MaxValueBytes, context.WallMs);
+
+    private long GetExpiryClockMs(KeyState state) =>
+        context.Rules.Expiration.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
+
+    private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
+    {
+        var decision = Decide(pendingOperation.Request.Operation, Record.None);
+        Accept(
+            state,
+            context.Rules.AtMostOnce.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision),
+            pendingOperation,
+            decision
+        );
+    }
+
+    /// <summary>Writes a record again under a new version of the current ballot.</summary>
+    public void Rewrite(KeyState state, Record record) =>
+        Accept(state, context.Rules.Transactions.Rewrite(record, NextVersion()), null, default);
+
+    /// <summary>Starts the write of a key's next record.</summary>
+    public void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
+    {
+        var delayMs = pendingOperation is { } write ? context.Throttle(write.Request, state.Latest, record) : 0;
+        if (pendingOperation is null && record.IsTombstone)
+            context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
+        state.Latest = record;
+        if (record.Modified == record.Version)
+            state.KnownSinceMs = context.NowMs;
+        var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
+        state.InFlight.Add(call);
+        state.LastAccept = call;
+        call.DelayMs = delayMs;
+    }
+
+    /// <inheritdoc cref="ProposerContext.NextVersion"/>
+    public RecordVersion NextVersion() => context.NextVersion(Ballot);
+
+    public void UpdateNewestChosen(RecordVersion version)
+    {
+        if (NewestChosen >= version)
+            return;
+        NewestChosen = version;
+        context.Outbox.Announce(this);
+    }
+}

@@ -1,0 +1,202 @@
+// The shard owner's part of the transaction protocol (see docs/internals/transactions.md). Each step is an operation on one key,
+// so the replicas treat a locked record like any other.
+//
+// A request that waits for a lock has not been executed. Waiting is therefore equivalent to network delay.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>Executes the Lock, Check and Finish operations of one shard, and makes other requests wait for locks.</summary>
+internal sealed class TransactionExecutor(ProposerContext context, ShardOwner owner)
+{
+    private static readonly Decision Unchanged = Decision.NoChange(Outcome.Applied);
+
+    /// <summary>Adds a lock to a key that has none.</summary>
+    public void Lock(KeyState state, PendingOperation pending)
+    {
+        // Refuse to lock an absent key while disks are full and a member is down. Unlocking it would leave a tombstone that
+        // cannot be purged without that member, so retrying clients would use up the remaining space.
+        if (state.Latest!.Value is null && context.Reachability is { AreAllReachable: false, HasDiskSpace: false })
+        {
+            Reply(pending, ReplyStatus.DiskFull);
+            return;
+        }
+        var latest = owner.ExpireIfDue(state);
+        var version = owner.NextVersion();
+        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };
+        // The lock is stored even if the key has no value, so that the key's record is not purged during the transaction.
+        owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
+    }
+
+    /// <summary>
+    /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
+    /// </summary>
+    public void Check(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var passes = context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
+        if (!passes)
+            context.TransactionCounters.Conflicts++;
+        var reply = owner.Replies.WithoutValue(
+            pending.Request,
+            state.Latest!.Version,
+            passes ? Outcome.Applied : Outcome.NotMatched
+        );
+        owner.DeferredReplies.Add(state, pending, reply, confirmed);
+    }
+
+    /// <summary>
+    /// Removes a transaction attempt's lock from a key and applies the attempt's write. The operation is idempotent.
+    /// </summary>
+    public void Finish(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var (latest, operation) = (state.Latest!, pending.Request.Operation);
+        // Reject the attempt's Lock requests that are still queued. Otherwise, they would lock the key until the lock times out.
+        if (state.LockQueue is { } waiting)
+            context.LockWaits.Take(waiting, (other, _) =>
+            {
+                var isSameAttempt = other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id;
+                if (isSameAttempt)
+                    ReplyConflict(other);
+                return isSameAttempt;
+            });
+        if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
+        {
+            // The attempt's lock is already gone. Reply only after the latest record is known to be chosen, because the client
+            // may then reuse the transaction's commit slot.
+            owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
+            return;
+        }
+        if (owner.IsFromEarlierCell(held.Version.Ballot) && state.ChosenUpTo < latest.Version)
+        {
+            // The lock was taken before the shard moved to this cell, so wait until a quorum here has stored it. A replica
+            // without the lock would mistake the commit for a record copied by the move, and would not report it to watchers.
+            Reply(pending, ReplyStatus.NotReady);
+            return;
+        }
+        owner.Accept(state, latest.Unlock(owner.NextVersion(), operation), pending, Unchanged);
+        if (operation.Step.Writes)
+            state.KnownSinceMs = context.NowMs;
+        if (state.LockQueue is { } queue)
+            Resume(queue);
+    }
+
+    /// <summary>Queues, rejects or completes a request if another transaction has locked its key.</summary>
+    /// <returns>False if the request may execute now.</returns>
+    public bool TryBlock(KeyState state, PendingOperation pending)
+    {
+        if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
+            return false;
+        var held = state.Latest!.Lock!;
+        if (context.WallMs >= held.OverdueAt && TryRejectAsUnavailable(pending, held, includesSource: false))
+        {
+            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
+            return true;
+        }
+        if (TryRejectAsConflict(pending, held))
+            return true;
+        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
+        {
+            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
+            // not reported, or any client could abort transactions by filling the lock wait table.
+            if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
+                context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
+            Reply(pending, ReplyStatus.Busy);
+            return true;
+        }
+        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = GetResolveAtMs(state, held) };
+        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
+        context.TransactionCounters.LockWaits++;
+        Reply(pending, ReplyStatus.Waiting);
+        return true;
+    }
+
+    /// <summary>Reports an overdue lock, and refuses the requests that have waited too long.</summary>
+    public void OnTick(LockQueue queue, long nowMs)
+    {
+        if (queue.State.Latest!.Lock is not { } held)
+        {
+            Resume(queue);
+            return;
+        }
+        if (nowMs >= queue.ResolveAtMs)
+        {
+            context.LockWaits.ReportOverdue(queue, held);
+            queue.ResolveAtMs = nowMs + held.TimeoutMs;
+        }
+        context.LockWaits.Take(queue, (pending, arrivedMs) =>
+        {
+            if (nowMs - arrivedMs < TransactionLock.MaxWaitMs)
+                return false;
+            if (!TryRejectAsUnavailable(pending, held, includesSource: true))
+                Reply(pending, ReplyStatus.Busy);
+            return true;
+        });
+    }
+
+    /// <summary>Rejects all requests that are waiting for a key's lock, because this node no longer owns the shard.</summary>
+    public void Abandon(LockQueue queue, ReplyStatus status) =>
+        context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
+
+    // Returns the time at which to report a lock as overdue. For a long timeout, that time is stored with the key, because the
+    // waiting requests time out first and a new wait queue would restart the timer.
+    private long GetResolveAtMs(KeyState state, TransactionLock held)
+    {
+        if (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs)
+            return context.NowMs + held.TimeoutMs;
+        if (state.LongLock?.Version != held.Version)
+            state.LongLock = new LongLock(held.Version, context.NowMs + held.TimeoutMs);
+        return state.LongLock.ResolveAtMs;
+    }
+
+    // Executes the waiting requests until one of them locks the key again. A remaining request keeps waiting only if its
+    // transaction is older than the new lock holder or holds no locks.
+    private void Resume(LockQueue queue)
+    {
+        var state = queue.State;
+        context.LockWaits.Take(queue, (pending, _) =>
+        {
+            // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
+            if (state.Latest!.Lock is { } held)
+                return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
+            if (context.Calls.IsFull || !context.LockWaits.TryResume(pending.Request.Operation, state.Latest))
+                return Reply(pending, ReplyStatus.Busy);
+            owner.ExecuteCached(state, pending);
+            return true;
+        });
+        queue.ResolveAtMs = context.NowMs + (state.Latest!.Lock?.TimeoutMs ?? 0);
+    }
+
+    // A conflict only makes the transaction start again, so the reply needs no confirmation by a quorum.
+    private bool TryRejectAsConflict(PendingOperation pending, TransactionLock held)
+    {
+        var priority = pending.Request.Operation.Step?.WaitPriority ?? TransactionStep.AlwaysWaits;
+        if (context.Rules.Transactions.MayWait(priority, held))
+            return false;
+        context.TransactionCounters.Conflicts++;
+        ReplyConflict(pending);
+        return true;
+    }
+
+    private bool TryRejectAsUnavailable(PendingOperation pending, TransactionLock held, bool includesSource)
+    {
+        if (context.Router?.FindFailedCell(TransactionKeys.ForSlot(held.Id.Slot), includesSource, context.NowMs) is not { } cell)
+            return false;
+        var reason =
+            $"The key is locked by a transaction across cells, and cell {cell}, which stores its outcome, is unavailable. The "
+            + "lock is removed when that cell returns.";
+        var reply = owner.Replies.NotExecuted(pending.Request, ReplyStatus.SlotUnavailable) with { Reason = reason };
+        context.Outbox.Reply(pending.Origin, reply);
+        return true;
+    }
+
+    private void ReplyConflict(PendingOperation pending) =>
+        context.Outbox.Reply(pending.Origin, owner.Replies.WithoutValue(pending.Request, owner.NewestChosen, Outcome.Conflict));
+
+    private bool Reply(PendingOperation pending, ReplyStatus status)
+    {
+        context.Outbox.Reply(pending.Origin, owner.Replies.NotExecuted(pending.Request, status));
+        return true;
+    }
+}

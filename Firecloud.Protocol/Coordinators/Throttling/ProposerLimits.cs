@@ -1,0 +1,69 @@
+namespace Firecloud.Protocol.Coordinators.Throttling;
+
+/// <summary>The capacity limits and timeouts of a coordinator's proposer.</summary>
+/// <param name="MaxInFlightCalls">The maximum number of in-flight quorum calls. Further requests are refused as busy.</param>
+/// <param name="MaxCachedKeys">The maximum number of keys whose latest record is cached.</param>
+/// <param name="MaxRetransmitBacklog">
+/// The maximum number of chosen Accept calls that are kept for retransmission to members that have not responded.
+/// </param>
+/// <param name="RetransmitAfterMs">
+/// The time after which a request is retransmitted to a reachable member that has not responded, in milliseconds.
+/// </param>
+/// <param name="ReadQuorumTimeoutMs">
+/// How long a quorum read waits for further responses when the replicas disagree, in milliseconds. After this time, the get is
+/// redirected to the shard owner.
+/// </param>
+/// <param name="BlindWriteDelayMs">
+/// How long blind writes (writes that skip reading the current record) stay disabled after this node takes over a shard from
+/// another owner, in milliseconds.
+/// </param>
+/// <param name="TombstonePurgeDelayMs">
+/// The delay between the last member accepting a tombstone and the purge of that tombstone, in milliseconds.
+/// </param>
+internal sealed record ProposerLimits(
+    int MaxInFlightCalls,
+    int MaxCachedKeys,
+    int MaxRetransmitBacklog,
+    int RetransmitAfterMs,
+    int ReadQuorumTimeoutMs,
+    int BlindWriteDelayMs,
+    int TombstonePurgeDelayMs
+)
+{
+    /// <summary>Gets the maximum length of the value that an update may produce, in bytes.</summary>
+    public int MaxValueBytes { get; init; } = int.MaxValue;
+
+    /// <summary>
+    /// Gets the approximate memory budget for records and requests, in bytes. In-flight calls may use half of the budget before
+    /// new requests are refused as busy. The key cache may use a quarter. Another quarter is for completed writes kept for
+    /// retransmission or purging.
+    /// </summary>
+    public long MaxMemoryBytes { get; init; } = long.MaxValue;
+
+    /// <summary>
+    /// Gets the minimum delay before a Prepare, Read or Confirm call is hedged, in milliseconds. A call is first sent to a
+    /// minimal quorum, and hedging sends it to the remaining members. If the delay is 0, calls go to all members immediately.
+    /// </summary>
+    public int HedgeAfterMs { get; init; }
+
+    /// <summary>
+    /// Gets the minimum time between write batches to the members outside the fastest quorum, in milliseconds. If the interval is
+    /// 0, every batch goes to all members immediately.
+    /// </summary>
+    public int AcceptDelayMs { get; init; }
+
+    /// <summary>
+    /// Gets the number of consecutive quorum reads that a node serves for a shard that it used to own before it takes the shard
+    /// back. A value of 0 disables this behavior.
+    /// </summary>
+    public int ReclaimAfterGets { get; init; }
+
+    /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>
+    public int ThrottleAfterMs { get; init; } = 500;
+
+    /// <summary>
+    /// Gets the maximum number of unacknowledged batches. Reads and writes are counted separately. At the limit, further
+    /// operations are queued and later sent as one batch.
+    /// </summary>
+    public int MaxBatches { get; init; } = int.MaxValue;
+}

@@ -1,0 +1,103 @@
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>Decides when a replica runs a step of bulk work, and which task runs. The tasks take turns.</summary>
+/// <param name="replica">The replica, whose disk space and voting state determine which tasks may run.</param>
+/// <param name="pacer">The throttle that limits the time spent on bulk work.</param>
+internal sealed class BulkScheduler(Replica replica, Pacer pacer)
+{
+    // The maximum number of steps during one disk sync, which bounds the memory used by unsynced changes.
+    private const int MaxStepsPerSync = 4;
+
+    // Recovery and repair pages take priority, because they restore fault tolerance. The limit leaves time for backups.
+    private const int MaxConsecutiveRepairPages = 3;
+
+    private RangePageQueue _repairPages = null!; // The requests of recoveries and repair passes.
+    private RangePageQueue _otherPages = null!;
+    private int _stepsDuringSync;
+    private int _nextTurn;
+    private int _consecutiveRepairPages;
+
+    /// <summary>Gets the queue of the records that other cells have sent in the current epoch.</summary>
+    public IngestQueue Ingests { get; private set; } = null!;
+
+    /// <summary>Gets the eraser of moved shards, or null if the cluster has one cell or the store is incomplete.</summary>
+    public ShardEraser? Eraser { get; private set; }
+
+    /// <summary>Gets a value indicating whether bulk work may have changed the store since the latest sync started.</summary>
+    public bool MayHaveWritten { get; private set; }
+
+    /// <summary>Gets a value indicating whether a task has work, even if its next step must wait.</summary>
+    public bool HasWork => FindTask(out _) is not null;
+
+    /// <summary>Gets a value indicating whether <see cref="RunStep"/> may be called now.</summary>
+    public bool HasDueStep => HasWork && _stepsDuringSync < MaxStepsPerSync && pacer.DelayMicros == 0;
+
+    /// <summary>Replaces the queues of the previous epoch with empty ones.</summary>
+    public void StartEpoch(Action<RangePageRequest> servePage, IngestQueue ingests)
+    {
+        _repairPages = new RangePageQueue(servePage);
+        _otherPages = new RangePageQueue(servePage);
+        Ingests = ingests;
+    }
+
+    /// <summary>Replaces the eraser. A new eraser needs a sync, because it may have raised purge watermarks.</summary>
+    public void SetEraser(ShardEraser? eraser)
+    {
+        Eraser = eraser;
+        MayHaveWritten |= eraser is not null;
+    }
+
+    /// <summary>Queues a request for a page of a record stream or a bulk read.</summary>
+    public void AddPageRequest(RangePageRequest request)
+    {
+        var queue = request.Reader == PageReader.Replica ? _repairPages : _otherPages;
+        queue.Add(request);
+    }
+
+    /// <summary>Runs one step of the task whose turn it is.</summary>
+    /// <param name="isSyncing">True if a sync of the store is in progress.</param>
+    public void RunStep(bool isSyncing)
+    {
+        var task = FindTask(out var nextTurn)!;
+        using (pacer.Measure())
+            task.Step();
+        _nextTurn = nextTurn;
+        MayHaveWritten = true;
+        _consecutiveRepairPages = task == _repairPages ? _consecutiveRepairPages + 1 : 0;
+        if (isSyncing)
+            _stepsDuringSync++;
+    }
+
+    public void OnSyncStarted() => MayHaveWritten = false;
+
+    public void OnSynced() => _stepsDuringSync = 0;
+
+    // Returns the task whose turn it is, or null if no task has work.
+    private IBulkTask? FindTask(out int nextTurn)
+    {
+        nextTurn = _nextTurn;
+        if (_repairPages.HasWork && _consecutiveRepairPages < MaxConsecutiveRepairPages)
+            return _repairPages;
+        var canStore = !replica.DiskSpace.IsFull;
+        var canIngest = Ingests.HasWork && canStore && replica.CanVote;
+        ReadOnlySpan<IBulkTask?> tasks =
+        [
+            _otherPages,
+            replica.Snapshots,
+            canStore ? replica.Recovery : null,
+            canStore ? replica.AntiEntropy : null,
+            canIngest ? Ingests : null,
+            replica.DiskSpace.IsExhausted ? null : Eraser,
+        ];
+        for (var i = 0; i < tasks.Length; i++)
+        {
+            var task = tasks[nextTurn];
+            nextTurn = (nextTurn + 1) % tasks.Length;
+            if (task is { HasWork: true })
+                return task;
+        }
+        return _repairPages.HasWork ? _repairPages : null;
+    }
+}

@@ -1,0 +1,197 @@
+using System.Text;
+using System.Text.Unicode;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Execution.Responses;
+
+namespace Firecloud.Server.Resp.Commands.Clients;
+
+/// <summary>
+/// Implements the commands that subscribe a client to published messages and key changes: the SUBSCRIBE family and
+/// FIRECLOUD.WATCH.
+/// </summary>
+internal static class PushCommands
+{
+    private const string KeySpace = ChannelNames.KeySpace;
+    private const string KeyEvent = ChannelNames.KeyEvent;
+    private const string PubSubDifferences =
+        "The keyspace notifications __keyspace@0__:KEY and __keyevent@0__:EVENT exist for the events `set`, `del` and `expired`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
+        + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection. "
+        + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
+    private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
+
+    private static readonly byte[][] EventChannels =
+    [
+        .. KeyEvents.Names.Select(name => Encoding.ASCII.GetBytes(KeyEvent).Concat(name).ToArray()),
+    ];
+
+    public static readonly CommandSpec[] All =
+    [
+        CreateSubscribeSpec("SUBSCRIBE", "channel …", isPattern: false),
+        CreateSubscribeSpec("PSUBSCRIBE", "pattern …", isPattern: true),
+        CreateUnsubscribeSpec("UNSUBSCRIBE", "[channel …]", isPattern: false),
+        CreateUnsubscribeSpec("PUNSUBSCRIBE", "[pattern …]", isPattern: true),
+        new("FIRECLOUD.WATCH", -1, CommandFlags.ReadOnly)
+        {
+            Syntax = "[prefix]",
+            Group = "firecloud",
+            Summary =
+                "Sends a RESP3 push message for each subsequent change to the keys with the given prefix. A message contains `firecloud.watch`, the event (`set` or `deleted`), the key and its value. A hash is a map of its fields, a set is a set, and a sorted set is a map from members to scores. A list or a large collection is an array of its type and its number of elements. A `gap` event means that changes may have been missed.",
+            Run = WatchAsync,
+        },
+        new("FIRECLOUD.UNWATCH", 1, CommandFlags.ReadOnly)
+        {
+            Group = "firecloud",
+            Summary = "Stops the watch that FIRECLOUD.WATCH started.",
+            Run = async call => OkOrError(await ApplyAsync(call, [], () => call.Client.Notifications.Watch(null))),
+        },
+    ];
+
+    private static CommandSpec CreateSubscribeSpec(string name, string syntax, bool isPattern) =>
+        new(name, -2, CommandFlags.None)
+        {
+            Syntax = syntax,
+            Group = "pubsub",
+            Since = "2.0.0",
+            Summary = isPattern
+                ? "Subscribes to the channels that match the given patterns."
+                : "Subscribes to the given channels.",
+            Differences = PubSubDifferences,
+            Run = call => SubscribeAsync(call, isPattern),
+        };
+
+    private static CommandSpec CreateUnsubscribeSpec(string name, string syntax, bool isPattern) =>
+        new(name, -1, CommandFlags.None)
+        {
+            Syntax = syntax,
+            Group = "pubsub",
+            Since = "2.0.0",
+            Summary = isPattern
+                ? "Unsubscribes from the given patterns, or from all patterns if none is given."
+                : "Unsubscribes from the given channels, or from all channels if none is given.",
+            Run = call => UnsubscribeAsync(call, isPattern),
+        };
+
+    private static async Task<ResponseWriter> SubscribeAsync(CommandCall call, bool isPattern)
+    {
+        var (pushes, counts) = (call.Client.Notifications, new List<int>());
+        byte[][] channels = [.. call.Arguments.Skip(1)];
+        if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
+            return Fail(invalid);
+        string?[] prefixes = [.. channels.Select(c => GetWatchedPrefix(c, isPattern))];
+        if (pushes.ValidateCount(channels.Length, isPattern, prefixes.Count(p => p is not null)) is { } tooMany)
+            return Fail(tooMany);
+        var error = await ApplyAsync(call, [.. prefixes.OfType<string>()], () =>
+        {
+            foreach (var (channel, prefix) in channels.Zip(prefixes))
+            {
+                pushes.Subscribe(channel, isPattern, prefix);
+                counts.Add(pushes.SubscriptionCount);
+            }
+        });
+        return error is null
+            ? RespondWithSubscriptionCounts(isPattern ? "psubscribe" : "subscribe", channels, counts)
+            : Fail(error);
+    }
+
+    private static string? ValidateSubscription(CommandCall call, byte[] channel, bool isPattern)
+    {
+        var (user, maxKeyBytes) = (call.Session.User!, call.Server.Node.Limits.MaxKeyBytes);
+        if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
+            return error;
+        if (GetKeyPrefix(channel, isPattern) is { } prefix)
+            return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);
+        var start = isPattern ? Glob.GetLiteralPrefix(channel) : channel;
+        if (ChannelNames.IsReserved(start))
+            return $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set, {KeyEvent}del or {KeyEvent}expired.";
+        return (isPattern ? user.CanSeeAnyKeyWithPrefix(start) : user.CanSeeKey(channel)) ? null : ChannelNames.NoPermission;
+    }
+
+    private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)
+    {
+        var (pushes, counts) = (call.Client.Notifications, new List<int>());
+        byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
+        await call.RunStepsAsync(channels, canRefuse: false, channel =>
+        {
+            pushes.Unsubscribe(channel, isPattern);
+            counts.Add(pushes.SubscriptionCount);
+        });
+        call.Server.Watches.Retain(pushes, pushes.Prefixes);
+        if (channels.Length == 0)
+            counts.Add(pushes.SubscriptionCount);
+        // After a RESP2 client has unsubscribed, it would mistake pending notifications for command responses.
+        pushes.MustPrecedeResponse = true;
+        return RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
+    }
+
+    private static ResponseWriter RespondWithSubscriptionCounts(string messageKind, byte[][] channels, List<int> counts) =>
+        writer =>
+        {
+            for (var i = 0; i < counts.Count; i++)
+            {
+                writer.Push(3);
+                writer.Bulk(messageKind);
+                writer.Bulk(i < channels.Length ? channels[i] : null);
+                writer.Integer(counts[i]);
+            }
+        };
+
+    private static async Task<ResponseWriter> WatchAsync(CommandCall call)
+    {
+        if (call.Session.Protocol == 2)
+            return Fail("ERR FIRECLOUD.WATCH requires RESP3. Send HELLO 3 first.");
+        if (call.Count > 2)
+            return Fail(RespErrors.Syntax);
+        var prefix = call.Count == 2 ? call[1] : [];
+        if (ValidatePrefix(call, prefix) is { } prefixError)
+            return Fail(prefixError);
+        var text = Encoding.UTF8.GetString(prefix);
+        return OkOrError(await ApplyAsync(call, [text], () => call.Client.Notifications.Watch(text)));
+    }
+
+    /// <summary>
+    /// Starts watching the required key prefixes, and then applies a change to the connection's subscriptions or tracking. If a
+    /// watch cannot be started, returns an error without applying the change.
+    /// </summary>
+    public static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
+    {
+        var (watches, pushes) = (call.Server.Watches, call.Client.Notifications);
+        var error = requiredPrefixes.Count == 0 ? null : await watches.SubscribeAsync(pushes, requiredPrefixes);
+        if (error is null)
+            change();
+        watches.Retain(pushes, pushes.Prefixes);
+        return error;
+    }
+
+    /// <summary>Returns a response with the error, or OK if the error is null.</summary>
+    public static ResponseWriter OkOrError(string? error) => error is null ? writer => writer.Ok() : Fail(error);
+
+    /// <summary>Returns the error if the client cannot watch a key prefix, or null if it can.</summary>
+    public static string? ValidatePrefix(CommandCall call, byte[] prefix) =>
+        !Utf8.IsValid(prefix) ? "ERR The key prefix must be valid UTF-8."
+        : prefix.Length > call.Server.Node.Settings.Limits.MaxKeyBytes
+            ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
+        : call.Session.User?.CanSeeAnyKeyWithPrefix(prefix) != true ? NoPermission
+        : null;
+
+    private static string? GetWatchedPrefix(byte[] channel, bool isPattern) =>
+        GetKeyPrefix(channel, isPattern) is not { } prefix ? null
+        : isPattern || prefix.Length == 0 ? Encoding.UTF8.GetString(prefix)
+        : KeyWatches.ForKey(Encoding.UTF8.GetString(prefix));
+
+    // Returns the common prefix of the keys that a channel or channel pattern covers. Returns null if no key notification can
+    // match the channel or pattern.
+    private static byte[]? GetKeyPrefix(byte[] channel, bool isPattern)
+    {
+        var text = Encoding.Latin1.GetString(channel);
+        var end = isPattern ? text.IndexOfAny(['*', '?', '[', '\\']) : -1;
+        var literalPrefix = end < 0 ? text : text[..end];
+        if (literalPrefix.StartsWith(KeySpace, StringComparison.Ordinal))
+            return Encoding.Latin1.GetBytes(literalPrefix[KeySpace.Length..]);
+        var coversAllKeys =
+            (end >= 0 && KeySpace.StartsWith(literalPrefix, StringComparison.Ordinal))
+            || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
+        return coversAllKeys ? [] : null;
+    }
+}

@@ -1,0 +1,222 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
+using static Firecloud.Server.Resp.Execution.Responses;
+
+namespace Firecloud.Server.Resp.Commands.Collections;
+
+/// <summary>Implements the Redis hash commands, such as HSET and HGET.</summary>
+internal static class HashCommands
+{
+    private const string Pairs = "key field value [field value …]";
+    private const string Fields = "key field [field …]";
+
+    private static readonly Update RemoveFields = new() { Change = UpdateChange.HashRemove };
+
+    public static readonly CommandSpec[] All =
+    [
+        Define(
+            "HSET",
+            -4,
+            Writes | Fast,
+            "2.0.0",
+            Pairs,
+            "Sets one or more fields of a hash and returns the number of fields that were added.",
+            call => Set(call, (writer, request) => writer.Integer(request.Result.Number)),
+            SizeDifference
+        ),
+        Define("HMSET", -4, Writes | Fast, "2.0.0", Pairs, "Sets one or more fields of a hash like HSET, but returns OK.", call =>
+            Set(call, (writer, _) => writer.Ok())
+        ),
+        Define(
+            "HSETNX",
+            4,
+            Writes | Fast,
+            "2.0.0",
+            "key field value",
+            "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.",
+            call =>
+                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, set) => writer.Flag(set.Applied))
+        ),
+        Define(
+            "HDEL",
+            -3,
+            Writes | Fast,
+            "2.0.0",
+            Fields,
+            "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
+            call => Edit(call, Operation.FromUpdate(RemoveFields, CollectionValue.EncodeSet(call.Arguments.Skip(2))))
+        ),
+        Define(
+            "HGETDEL",
+            -5,
+            Writes | Fast,
+            "8.0.0",
+            "key FIELDS numfields field [field …]",
+            "Removes fields from a hash and returns their values, with null for each field that does not exist.",
+            GetAndRemove,
+            "Redis has this command only in version 8.0 and later."
+        ),
+        Define(
+            "HINCRBY",
+            4,
+            Writes | Fast,
+            "2.0.0",
+            "key field number",
+            "Increments a field by an integer and returns the result. A missing field is treated as 0.",
+            Increment
+        ),
+        Define(
+            "HINCRBYFLOAT",
+            4,
+            Writes | Fast,
+            "2.6.0",
+            "key field number",
+            "Increments a field by a decimal number and returns the result. A missing field is treated as 0.",
+            IncrementFloat,
+            "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT."
+        ),
+        Define(
+            "HGET",
+            3,
+            Reads | Fast,
+            "2.0.0",
+            "key field",
+            "Returns the value of a field, or null if the field does not exist.",
+            Get
+        ),
+        Define(
+            "HMGET",
+            -3,
+            Reads | Fast,
+            "2.0.0",
+            Fields,
+            "Returns the values of the given fields, with null for each field that does not exist.",
+            Get
+        ),
+        DefineReadAll("HGETALL", "Returns all fields of a hash and their values.", CollectionResponses.WriteMap),
+        DefineReadAll("HKEYS", "Returns the names of all fields of a hash.", CollectionResponses.WriteNames),
+        DefineReadAll("HVALS", "Returns the values of all fields of a hash.", (writer, fields) =>
+            writer.StreamArray(fields.Count, i => writer.Bulk(fields[i].Value.AsSpan()))
+        ),
+        Define("HLEN", 2, Reads | Fast, "2.0.0", "key", "Returns the number of fields in a hash.", Count),
+        Define("HEXISTS", 3, Reads | Fast, "2.0.0", "key field", "Returns 1 if the field exists, and 0 otherwise.", Contains),
+        Define(
+            "HSTRLEN",
+            3,
+            Reads | Fast,
+            "3.2.0",
+            "key field",
+            "Returns the length of a field's value in bytes, or 0 if the field does not exist.",
+            call => LookUp(call, (writer, found) => writer.Integer(found?.Value.Count ?? 0))
+        ),
+        Define(
+            "HRANDFIELD",
+            -2,
+            Reads,
+            "6.2.0",
+            "key [count [WITHVALUES]]",
+            "Returns a random field, or up to `count` distinct fields. With a negative count, fields may repeat.",
+            Sample,
+            RandomDifference
+        ),
+        DefineScan("HSCAN", "fields of a hash and their values", " [NOVALUES]") with
+        {
+            Differences = $"{OrderDifference} NOVALUES requires Redis 7.4 or later.",
+        },
+    ];
+
+    private static CommandSpec DefineReadAll(
+        string name,
+        string summary,
+        Action<RespWriter, ArraySegment<CollectionMember>> respond
+    ) => Define(name, 2, Reads | Fast, "2.0.0", "key", summary, call => Read(call, SelectAll, respond), OrderDifference);
+
+    private static ResponseWriter Get(CommandCall call) => LookUp(call, CollectionResponses.WriteFieldValue);
+
+    private static ResponseWriter GetAndRemove(CommandCall call)
+    {
+        if (!call.Is(2, "FIELDS"))
+            return Fail("ERR Mandatory argument FIELDS is missing or not at the right position");
+        if (!call.TryGetInteger(3, out var count) || count < 1)
+            return Fail("ERR Number of fields must be a positive integer");
+        var names = call.Arguments[4..];
+        if (count != names.Length)
+            return Fail("ERR The `numfields` parameter must match the number of arguments");
+        var response = Read(
+            call,
+            hash => hash.Find(names),
+            (writer, found) =>
+            {
+                var removed = new HashSet<byte[]>(BytesComparer.Instance);
+                writer.StreamArray(found.Length, i =>
+                    CollectionResponses.WriteFieldValue(writer, removed.Add(names[i]) ? found[i] : null)
+                );
+            }
+        );
+        call.Submit(call[1], Operation.FromUpdate(RemoveFields, CollectionValue.EncodeSet(names)));
+        return response;
+    }
+
+    private static ResponseWriter Set(CommandCall call, Action<RespWriter, RespRequest> writeResponse) =>
+        call.Count % 2 != 0
+            ? Fail(RespErrors.WrongArity(call.Spec.LowerName))
+            : UpdateFields(
+                call,
+                UpdateChange.HashSet,
+                Enumerable.Range(1, (call.Count - 2) / 2).Select(i => (call[2 * i], call[(2 * i) + 1])),
+                writeResponse
+            );
+
+    private static ResponseWriter UpdateFields(
+        CommandCall call,
+        UpdateChange change,
+        IEnumerable<(byte[] Name, byte[] Value)> fields,
+        Action<RespWriter, RespRequest> writeResponse,
+        bool returnsNew = false
+    )
+    {
+        var update = new Update { Change = change, ReturnsNew = returnsNew };
+        return Run(call, Operation.FromUpdate(update, HashValue.Encode(fields)), writeResponse);
+    }
+
+    private static ResponseWriter Increment(CommandCall call)
+    {
+        if (!call.TryGetInteger(3, out _))
+            return Fail(RespErrors.NotAnInteger);
+        return UpdateFields(call, UpdateChange.HashAdd, [(call[2], call[3])], (writer, request) =>
+        {
+            var fields = new HashFields(request.Result.Value);
+            if (request.Applied)
+                writer.Integer(request.Result.Number);
+            else if (fields.Find(call[2]) && RespNumber.TryParse(fields.Value, out _))
+                writer.Error(RespErrors.Overflow);
+            else
+                writer.Error("ERR hash value is not an integer");
+        });
+    }
+
+    private static ResponseWriter IncrementFloat(CommandCall call)
+    {
+        const string NotAFloat = "ERR hash value is not a float";
+        if (!Decimals.TryRead(call[3], out _))
+            return Fail(RespFloats.GetIncrementError(call[3], RespErrors.NotAFloat, RespFloats.InfiniteIncrement));
+        return UpdateFields(
+            call,
+            UpdateChange.HashAddDecimal,
+            [(call[2], call[3])],
+            (writer, request) =>
+            {
+                var fields = new HashFields(request.Result.Value);
+                if (!request.Applied)
+                    writer.Error(RespFloats.GetIncrementError(fields.Find(call[2]) ? fields.Value : "0"u8, NotAFloat));
+                else if (request.Result.ValueKnown && fields.Find(call[2]))
+                    writer.Bulk(fields.Value);
+                else
+                    writer.Error(RespErrors.ResultUnavailable);
+            },
+            returnsNew: true
+        );
+    }
+}

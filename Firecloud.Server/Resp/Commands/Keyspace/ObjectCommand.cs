@@ -1,0 +1,52 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands.Node;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands.Keyspace;
+
+/// <summary>Implements the Redis OBJECT command, which Redis tools use to inspect keys.</summary>
+internal static class ObjectCommand
+{
+    public static readonly CommandSpec[] All =
+    [
+        new("OBJECT", -2, CommandFlags.ReadOnly)
+        {
+            Syntax = "ENCODING key | IDLETIME key | REFCOUNT key | FREQ key",
+            Group = "generic",
+            Since = "2.2.3",
+            Keys = new KeyPositions(2, 2, 1),
+            Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
+            Summary =
+                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
+            Differences =
+                "Firecloud stores every value as plain bytes and derives the encoding from the current value and the default thresholds. Redis keeps reporting `raw` after APPEND or SETRANGE.",
+            Plan = Inspect,
+        },
+    ];
+
+    private static ResponseWriter Inspect(CommandCall call)
+    {
+        Action<RespWriter, OperationResult>? writeResponse =
+            call.Count != 3 ? null
+            : call.Is(1, "ENCODING")
+                ? (writer, result) => writer.Bulk(RedisEncodings.GetEncoding(result.Value!, result.ValueKind))
+            : call.Is(1, "IDLETIME") ? (writer, _) => writer.Integer(0)
+            : call.Is(1, "REFCOUNT") ? (writer, _) => writer.Integer(1)
+            : call.Is(1, "FREQ")
+                ? (writer, _) => writer.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
+            : null;
+        if (writeResponse is null)
+            return Subcommands.HandleUnmatched(call);
+        var get = call.Submit(call[2], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else if (get.Result.Value is not null)
+                writeResponse(writer, get.Result);
+            else
+                writer.Null();
+        };
+    }
+}

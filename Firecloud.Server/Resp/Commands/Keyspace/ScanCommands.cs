@@ -1,0 +1,225 @@
+using System.Buffers.Binary;
+using System.Buffers.Text;
+using System.Globalization;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Execution.Responses;
+
+namespace Firecloud.Server.Resp.Commands.Keyspace;
+
+/// <summary>
+/// Implements SCAN and RANDOMKEY. Both read in key order if only a part of the keyspace is relevant, and in hash order otherwise.
+/// </summary>
+internal static class ScanCommands
+{
+    private const string Group = "generic";
+    private const int DefaultCount = 10;
+    private const int MaxCount = 10_000;
+    private const int WindowsPerScan = 64;
+    private const int RandomKeyCandidates = 256;
+
+    public static readonly CommandSpec[] All =
+    [
+        new("SCAN", -2, CommandFlags.ReadOnly)
+        {
+            Syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+            Group = Group,
+            Since = "2.8.0",
+            Summary =
+                "Iterates over the keys incrementally. Returns the next cursor and a batch of keys. If the pattern starts with literal "
+                + "text, or if the user has key prefixes, the command reads only the keys with those prefixes.",
+            Atomicity =
+                "Not a snapshot. A key that exists throughout the iteration is returned, and a key that never exists during the iteration is not returned. "
+                + "Cursors never expire and work on any node. An iteration over a prefix can repeat keys, as "
+                + "[SCAN cursors](redis-protocol.md#scan-cursors) explains. Any other iteration returns each key once.",
+            Differences =
+                "COUNT is capped at 10000. In an iteration without a prefix, keys with the same hash are returned in the same batch.",
+            Run = call => call.RunOnRangesAsync(ScanAsync),
+        },
+        new("RANDOMKEY", 1, CommandFlags.ReadOnly)
+        {
+            Group = Group,
+            Summary = "Returns a random key, or null if there are no keys.",
+            Atomicity = RangeCommands.ListingAtomicity,
+            Differences =
+                "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
+                + "prefixes, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
+            Run = call => call.RunOnRangesAsync(RandomKeyAsync),
+        },
+    ];
+
+    /// <summary>Writes keys as an array of bulk strings.</summary>
+    public static void WriteKeys(RespWriter writer, IReadOnlyList<Key> keys)
+    {
+        writer.Array(keys.Count);
+        foreach (var key in keys)
+            writer.Bulk(key.Span);
+    }
+
+    private static async Task<ResponseWriter> ScanAsync(CommandCall call, UserRanges ranges)
+    {
+        if (!Utf8Parser.TryParse(call[1], out ulong cursor, out var used) || used != call[1].Length)
+            return Fail("ERR invalid cursor");
+        var (pattern, count, type) = (default(byte[]), (long)DefaultCount, default(string));
+        for (var i = 2; i < call.Count; i += 2)
+        {
+            if (i + 1 == call.Count)
+                return Fail(RespErrors.Syntax);
+            if (call.Is(i, "MATCH"))
+            {
+                pattern = call[i + 1];
+            }
+            else if (call.Is(i, "COUNT"))
+            {
+                if (!call.TryGetInteger(i + 1, out count))
+                    return Fail(RespErrors.NotAnInteger);
+                if (count < 1)
+                    return Fail(RespErrors.Syntax);
+            }
+            else if (call.Is(i, "TYPE"))
+            {
+                type = call.Text(i + 1).ToLowerInvariant();
+            }
+            else
+            {
+                return Fail(RespErrors.Syntax);
+            }
+        }
+        if (Glob.Validate(pattern) is { } invalid)
+            return Fail(invalid);
+        var options = new ScanOptions(pattern, (int)Math.Min(count, MaxCount), type);
+        var page = await ReadPageAsync(call, ranges, (long)Math.Min(cursor, long.MaxValue), options);
+        var keys = pattern is null ? page.Keys : await RangeCommands.MatchAsync(call, pattern, page.Keys, retainedBytes: 0);
+        return writer =>
+        {
+            writer.Array(2);
+            writer.Bulk(page.Cursor.ToString(CultureInfo.InvariantCulture));
+            WriteKeys(writer, keys);
+        };
+    }
+
+    private static async Task<KeyPage> ReadPageAsync(CommandCall call, UserRanges ranges, long cursor, ScanOptions options)
+    {
+        var (user, prefix) = (ranges.User, Glob.GetLiteralPrefix(options.Pattern));
+        var interval = RangeCommands.GetInterval(call, prefix);
+        if (cursor == 0 && (prefix.Length > 0 || user.Prefixes.Count > 0))
+            return await ReadInKeyOrderAsync(call, ranges, interval, options);
+        if (ScanAnchors.IsAnchorCursor(cursor))
+        {
+            var anchor = await call.Server.ScanAnchors.FindAsync(
+                cursor,
+                key => interval.Contains(key.Span) && user.CanSeeKey(key.Bytes),
+                ranges
+            );
+            if (anchor is { } start)
+                return await ReadInKeyOrderAsync(call, ranges, interval with { Start = start.Bytes }, options);
+            // The cursor's key is no longer known, so restart in hash order. This may repeat keys but skips none, and hash order
+            // cursors always stay valid.
+            cursor = 0;
+        }
+        return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
+    }
+
+    // The cursor is the number of the next hash bucket (Merkle tree leaf), so the scan is stateless and can continue on any node.
+    private static async Task<KeyPage> ReadInLeafOrderAsync(
+        FirecloudNode node,
+        UserRanges ranges,
+        long cursor,
+        ScanOptions options
+    )
+    {
+        var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
+        if (cursor >= leaves)
+            return new KeyPage([], 0);
+        // A user who is restricted to key prefixes scans a fixed number of hash buckets at most. This bounds the work without
+        // revealing how many other keys exist.
+        var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, cursor + (leaves / WindowsPerScan));
+        var (entries, next) = await ranges.ReadLeavesAsync(cursor, end, options.Count);
+        return new KeyPage([.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => e.Key)], next % leaves);
+    }
+
+    // Reads one key more than the client has requested. The next call resumes at that key. If there is none, the scan is
+    // complete.
+    private static async Task<KeyPage> ReadInKeyOrderAsync(
+        CommandCall call,
+        UserRanges ranges,
+        KeyInterval interval,
+        ScanOptions options
+    )
+    {
+        var entries = await ranges.ReadKeysAsync(interval, options.Count + 1);
+        var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind));
+        var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(entries[^1].Key) : 0;
+        return new KeyPage([.. matches.Select(e => e.Key)], cursor);
+    }
+
+    private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call, UserRanges ranges)
+    {
+        var candidates =
+            ranges.User.Prefixes.Count == 0
+                ? await ReadRandomLeafAsync(call.Server.Node, ranges)
+                : await ReadRandomRangeAsync(call, ranges);
+        var key = candidates.Count == 0 ? null : candidates[Random.Shared.Next(candidates.Count)].Bytes;
+        return writer => writer.Bulk(key);
+    }
+
+    // Returns the keys of the first nonempty hash bucket at or after a random position.
+    private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
+    {
+        var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
+        var start = Random.Shared.NextInt64(leaves);
+        foreach (var (first, end) in new[] { (start, leaves), (0, start) })
+        {
+            for (var leaf = first; leaf < end; )
+            {
+                (var entries, leaf) = await ranges.ReadLeavesAsync(leaf, end, count: 1);
+                if (entries.Count > 0)
+                    return [.. entries.Select(e => e.Key)];
+            }
+        }
+        return [];
+    }
+
+    // Returns consecutive keys from a random position in one of the user's prefixes.
+    private static async Task<IReadOnlyList<Key>> ReadRandomRangeAsync(CommandCall call, UserRanges ranges)
+    {
+        foreach (var prefix in ranges.User.Prefixes.Shuffle())
+        {
+            var interval = RangeCommands.GetInterval(call, prefix);
+            var entries = await ranges.ReadKeysAsync(interval, RandomKeyCandidates);
+            if (entries.Count == RandomKeyCandidates && await ranges.ReadKeysAsync(interval, 1, isReverse: true) is [var last])
+            {
+                var position = GetRandomPosition(entries[0].Key.Span, last.Key.Span, call.Server.Node.Limits.MaxKeyBytes);
+                if (interval.Intersect(new(position, null)) is { } rest)
+                    entries.AddRange(await ranges.ReadKeysAsync(rest, RandomKeyCandidates));
+            }
+            if (entries.Count > 0)
+                return [.. entries.Select(e => e.Key)];
+        }
+        return [];
+    }
+
+    // Interpolates between two keys by treating the four bytes that follow their common prefix as a number.
+    private static byte[] GetRandomPosition(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, int maxKeyBytes)
+    {
+        var common = first.CommonPrefixLength(last);
+        var (low, high) = (ToNumber(first[common..]), ToNumber(last[common..]));
+        byte[] position = [.. first[..common], 0, 0, 0, 0];
+        var number = low + (long)(Random.Shared.NextDouble() * (high - low));
+        BinaryPrimitives.WriteUInt32BigEndian(position.AsSpan(common), (uint)number);
+        return position[..Math.Min(position.Length, maxKeyBytes)];
+
+        static long ToNumber(ReadOnlySpan<byte> bytes) => BinaryPrimitives.ReadUInt32BigEndian([.. bytes, 0, 0, 0, 0]);
+    }
+
+    // The cursor is 0 when the iteration is complete.
+    private sealed record KeyPage(IReadOnlyList<Key> Keys, long Cursor);
+
+    private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
+    {
+        public bool MatchesKind(ValueKind kind) => Type is null || Type == ValueKinds.GetName(kind);
+    }
+}

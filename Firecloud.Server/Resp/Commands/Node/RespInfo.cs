@@ -1,0 +1,193 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Runtime.InteropServices;
+using System.Text;
+using Akka.Actor;
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Commands.Node;
+
+/// <summary>Implements the Redis INFO command.</summary>
+internal static class RespInfo
+{
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
+
+    private static readonly string[] Sections =
+    [
+        "server",
+        "clients",
+        "memory",
+        "persistence",
+        "stats",
+        "replication",
+        "cpu",
+        "keyspace",
+        "firecloud",
+    ];
+
+    /// <summary>Gets the version of Firecloud, as opposed to the Redis version that is reported to clients.</summary>
+    public static string Version => NodeContext.ProgramVersion;
+
+    public static async Task<ResponseWriter> RunAsync(CommandCall call)
+    {
+        var requestedSections = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
+        var includeAll = requestedSections.Count == 0 || requestedSections.Overlaps(["all", "default", "everything"]);
+        var hasPrefixes = call.Session.User!.Prefixes.Count > 0;
+        var text = new StringBuilder();
+        foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
+        {
+            if (text.Length > 0)
+                text.Append("\r\n");
+            text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
+            foreach (var (name, value) in await GetSectionFieldsAsync(section, call, call.Server))
+                text.Append(CultureInfo.InvariantCulture, $"{name}:{(hasPrefixes ? HideTotal(name, value) : value)}\r\n");
+        }
+        return writer => writer.Verbatim(text.ToString());
+    }
+
+    // Hides server-wide totals that would reveal other users' activity. They become constants, because clients expect the fields.
+    private static object HideTotal(string name, object value) =>
+        name switch
+        {
+            "connected_clients" or "total_connections_received" => 1,
+            "mem_clients_normal"
+            or "total_commands_processed"
+            or "total_net_output_bytes"
+            or "rejected_connections"
+            or "blocked_clients"
+            or "evicted_clients"
+            or "pubsub_channels"
+            or "protocol_errors"
+            or "requests_accepted" => 0,
+            _ => value,
+        };
+
+    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
+        string section,
+        CommandCall call,
+        ServerContext server
+    ) =>
+        section switch
+        {
+            "server" => GetServerFields(server),
+            "clients" =>
+            [
+                ("connected_clients", server.ClientCount),
+                ("maxclients", server.MaxClients),
+                ("blocked_clients", server.Counters.BlockedClients),
+            ],
+            "memory" =>
+            [
+                ("used_memory", GC.GetTotalMemory(false)),
+                ("used_memory_rss", Environment.WorkingSet),
+                ("maxmemory", 0),
+                ("maxmemory_policy", "noeviction"),
+                ("mem_clients_normal", server.Budget.Memory.Bytes),
+                ("maxmemory_clients", server.Settings.MemoryBytes),
+            ],
+            "persistence" => [("loading", 0), ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0)],
+            "stats" =>
+            [
+                ("total_connections_received", server.Counters.Connections),
+                ("total_commands_processed", server.Counters.Commands),
+                ("total_net_output_bytes", server.Counters.Output),
+                ("rejected_connections", server.Counters.Rejected),
+                ("evicted_clients", server.Counters.Evicted),
+                ("pubsub_channels", server.Channels.Channels.Count),
+                ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
+                ("protocol_errors", server.Counters.ProtocolErrors),
+            ],
+            "replication" => [("role", "master"), ("connected_slaves", 0)],
+            "cpu" => GetCpuFields(),
+            // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
+            "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],
+            "keyspace" => await GetKeyspaceFieldsAsync(call),
+            _ => await GetFirecloudFieldsAsync(server),
+        };
+
+    // Clients send INFO whenever they connect, so wait for the replicas only if the keyspace section was requested explicitly.
+    // During an outage, fall back to the local replica's counts, or to an empty section if the cluster has several cells.
+    private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
+    {
+        var (node, isNamed) = (call.Server.Node, call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace")));
+        var hasCells = node.Configuration.Placement.HasOtherCells;
+        var (keys, expiring) = hasCells ? (0, 0) : (node.Counters.UserKeys, node.Counters.ExpiringUserKeys);
+        try
+        {
+            var ranges = call.CreateRanges(call.Server.Stopping);
+            if (hasCells || isNamed)
+            {
+                var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
+                (keys, expiring) = (totals.Keys, totals.Expiring);
+            }
+        }
+        catch (RangeRefusedException)
+        {
+            // Keep the fallback counts that were set above.
+        }
+        return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
+    }
+
+    private static (string, object)[] GetServerFields(ServerContext server)
+    {
+        var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
+        return
+        [
+            ("redis_version", ServerCommands.RedisVersion),
+            ("firecloud_version", Version),
+            ("redis_mode", "standalone"),
+            ("os", RuntimeInformation.OSDescription),
+            ("arch_bits", 64),
+            ("process_id", Environment.ProcessId),
+            ("tcp_port", server.Address.Port),
+            ("uptime_in_seconds", uptime),
+            ("uptime_in_days", uptime / 86_400),
+        ];
+    }
+
+    private static (string, object)[] GetCpuFields()
+    {
+        using var process = Process.GetCurrentProcess();
+        return
+        [
+            ("used_cpu_sys", process.PrivilegedProcessorTime.TotalSeconds),
+            ("used_cpu_user", process.UserProcessorTime.TotalSeconds),
+        ];
+    }
+
+    internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(ServerContext server)
+    {
+        NodeStatus status;
+        try
+        {
+            status = await server.Node.StatusAsync(StatusTimeout);
+        }
+        catch (AskTimeoutException)
+        {
+            return [("state", "unresponsive")];
+        }
+        return
+        [
+            ("node", status.Node),
+            ("address", status.Address),
+            ("cluster", status.Cluster ?? "none"),
+            ("state", status.State),
+            ("serving", status.Serving ? 1 : 0),
+            ("votes_reachable", status.VotesReachable),
+            ("votes_needed", status.VotesNeeded),
+            ("members", status.Members.Count),
+            ("members_reachable", status.Members.Count(m => m.Reachable)),
+            ("members_voting", status.Members.Count(m => m is { Reachable: true, Voting: true })),
+            ("members_disk_full", status.Members.Count(m => m is { Reachable: true, Full: true })),
+            ("members_changing", status.Change is null ? 0 : 1),
+            ("shards", status.Shards),
+            ("shards_owned", status.Counters.GetValueOrDefault("shardsOwned")),
+            ("requests_accepted", status.Counters.GetValueOrDefault("clientRequests")),
+        ];
+    }
+}

@@ -1,0 +1,210 @@
+using System.Globalization;
+using System.Text;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Execution.Responses;
+
+namespace Firecloud.Server.Resp.Commands.Node;
+
+/// <summary>Implements the Redis server commands, such as INFO, CONFIG and TIME.</summary>
+internal static class ServerCommands
+{
+    /// <summary>
+    /// The Redis version that Firecloud reports. Client libraries use it to decide which commands are available.
+    /// </summary>
+    public const string RedisVersion = "8.4.0";
+
+    private const string Group = "server";
+    private const string SettingsAreFixed =
+        "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node.";
+
+    // The approximate memory overhead of a record in bytes, excluding its key and value.
+    private const int RecordOverheadBytes = 300;
+
+    public static readonly CommandSpec[] All =
+    [
+        new("INFO", -1, CommandFlags.None)
+        {
+            Syntax = "[section …]",
+            Group = Group,
+            Summary =
+                "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
+            Differences =
+                "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
+                + "every node accepts writes. `INFO keyspace` returns the counters of the replicas, which are "
+                + "estimates during writes and shard moves. `avg_ttl` is always 0.",
+            Run = RespInfo.RunAsync,
+        },
+        new("CONFIG", -2, CommandFlags.None)
+        {
+            Syntax = "GET pattern … | SET parameter value [parameter value …]",
+            Group = Group,
+            Since = "2.0.0",
+            Subcommands = ["GET", "SET"],
+            Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
+            Differences =
+                "REWRITE, RESETSTAT and most uses of SET are refused. Change settings in the node's HOCON configuration file. "
+                + "SET succeeds and changes nothing for `notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), "
+                + "and for the following encoding thresholds, for which it ignores the value and GET always returns the default of Redis: "
+                + $"{string.Join(", ", RedisEncodings.Thresholds.Select(threshold => $"`{threshold.Name}`"))}.",
+            Plan = Config,
+        },
+        new("TIME", 1, CommandFlags.Fast)
+        {
+            Group = Group,
+            Since = "2.6.0",
+            Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
+            Plan = call => writer => WriteTime(writer, call.Server.Time),
+            // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
+            RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
+            Run = call => Task.FromResult(call.Spec.Plan!(call)),
+        },
+        new("DBSIZE", 1, CommandFlags.ReadOnly)
+        {
+            Group = Group,
+            Summary =
+                "Returns the number of keys, without locks and internal records. The replicas keep counters, so the cost "
+                + "usually does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys "
+                + "with those prefixes.",
+            Atomicity =
+                "The count includes every write that completed before the command. An expired key can count until it is "
+                + "removed, about one second later. As with KEYS, a key that is created, renamed or deleted during the command "
+                + "may or may not count under each of its names.",
+            Differences =
+                "The command is not allowed inside a transaction. It reads all keys while shards move between cells, or if the "
+                + "replicas of a quorum do not agree within about 250 ms, for example under heavy writes. For monitoring, use "
+                + "the estimate of INFO keyspace.",
+            Run = call => call.RunOnRangesAsync(CountKeysAsync),
+        },
+        new("MEMORY", -2, CommandFlags.ReadOnly)
+        {
+            Syntax = "USAGE key [SAMPLES count]",
+            Group = Group,
+            Since = "4.0.0",
+            Keys = new KeyPositions(2, 2, 1),
+            Subcommands = ["USAGE"],
+            Summary = "Returns the approximate number of bytes that a key occupies on each member.",
+            Differences =
+                "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
+            Plan = MemoryUsage,
+        },
+    ];
+
+    private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
+    {
+        var totals =
+            ranges.User.Prefixes.Count > 0
+                ? null
+                : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
+        var count = totals is { IsCurrent: true, HasDuplicates: false }
+            ? totals.Keys
+            : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
+        return writer => writer.Integer(count);
+    }
+
+    private static ResponseWriter Config(CommandCall call)
+    {
+        if (call.Is(1, "GET") && call.Count > 2)
+            return ConfigGet(call);
+        if (call.Is(1, "SET") && call.Count > 2 && call.Count % 2 == 0)
+            return
+                call.Arguments.Skip(2).Chunk(2).Select(ValidateConfigSet).FirstOrDefault(error => error is not null)
+                    is { } refusal
+                ? Fail(refusal)
+                : writer => writer.Ok();
+        return call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT") ? Fail(SettingsAreFixed) : Subcommands.HandleUnmatched(call);
+    }
+
+    // Returns the error for a CONFIG SET parameter and value, or null if they are accepted. Accepted values have no effect.
+    private static string? ValidateConfigSet(byte[][] pair) =>
+        RedisEncodings.Thresholds.Any(threshold => CommandCall.Is(pair[0], threshold.Name)) ? null
+        : !CommandCall.Is(pair[0], "notify-keyspace-events") ? SettingsAreFixed
+        : KeyEvents.AreClassesSupported(pair[1]) ? null
+        : $"ERR notify-keyspace-events cannot be '{RespErrors.Excerpt(pair[1])}'. The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A.";
+
+    private static ResponseWriter ConfigGet(CommandCall call)
+    {
+        const int maxPatterns = 64;
+        if (call.Count - 2 > maxPatterns)
+            return Fail($"ERR CONFIG GET was called with {call.Count - 2} patterns, but the limit is {maxPatterns}. Use fewer.");
+        var patterns = call.Arguments[2..];
+        if (patterns.Select(p => Glob.Validate(p)).FirstOrDefault(error => error is not null) is { } invalid)
+            return Fail(invalid);
+        var found = GetConfigParameters(call.Server)
+            .Where(s => patterns.Any(p => Glob.Matches(p, Encoding.UTF8.GetBytes(s.Name), ignoreCase: true)))
+            .ToList();
+        return writer =>
+        {
+            writer.Map(found.Count);
+            foreach (var (name, value) in found)
+            {
+                writer.Bulk(name);
+                writer.Bulk(value);
+            }
+        };
+    }
+
+    // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
+    private static IEnumerable<(string Name, string Value)> GetConfigParameters(ServerContext server) =>
+        [
+            ("appendonly", "yes"),
+            ("databases", "1"),
+            ("maxclients", FormatNumber(server.MaxClients)),
+            ("maxmemory", "0"),
+            ("maxmemory-policy", "noeviction"),
+            ("notify-keyspace-events", KeyEvents.Classes),
+            ("port", FormatNumber(server.Settings.Listen!.Port)),
+            ("proto-max-bulk-len", FormatNumber(server.Settings.MaxQueryBytes)),
+            ("replica-read-only", "no"),
+            ("save", ""),
+            ("slave-read-only", "no"),
+            ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
+            ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
+            .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),
+        ];
+
+    private static void WriteTime(RespWriter writer, TimeProvider clock)
+    {
+        var micros = (clock.GetUtcNow() - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
+        writer.Array(2);
+        writer.Bulk(FormatNumber(micros / 1_000_000));
+        writer.Bulk(FormatNumber(micros % 1_000_000));
+    }
+
+    private static ResponseWriter MemoryUsage(CommandCall call)
+    {
+        if (!call.Is(1, "USAGE") || call.Count < 3)
+            return Subcommands.HandleUnmatched(call);
+        if (call.Count > 3)
+        {
+            if (call.Count != 5 || !call.Is(3, "SAMPLES"))
+                return Fail(RespErrors.Syntax);
+            if (!call.TryGetInteger(4, out var samples))
+                return Fail(RespErrors.NotAnInteger);
+            if (samples < 0)
+                return Fail(RespErrors.Syntax);
+        }
+        var treeBytes = 0L;
+        var get = call.Submit(
+            call[2],
+            CollectionOperation.Read(null, read => treeBytes = (read as TreeCollection)?.Root?.Bytes ?? 0)
+        );
+        return writer =>
+        {
+            if (get.Failure is { } error)
+                writer.Error(error);
+            else if (get.Result.Value is { } value)
+                writer.Integer(
+                    (ValueKinds.IsTree(get.Result.ValueKind) ? treeBytes : value.Length) + get.Key.Length + RecordOverheadBytes
+                );
+            else
+                writer.Null();
+        };
+    }
+
+    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
+}

@@ -1,0 +1,67 @@
+using System.Collections.Concurrent;
+using Akka.Event;
+using Firecloud.Tests.Transport;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.Transport.Logs;
+using Xunit;
+
+namespace Firecloud.Tests.Logs;
+
+public sealed class PeerOutageLogTests
+{
+    [Fact]
+    public async Task Node_logs_a_stopped_peer_once_although_it_keeps_reconnecting()
+    {
+        var logger = $"{typeof(RecordingLog).FullName}, {typeof(RecordingLog).Assembly.GetName().Name}";
+        await using var cluster = await InProcessCluster.StartAsync(
+            settings: $$"""
+            akka { loglevel = INFO, stdout-loglevel = INFO, stdout-logger-class = "{{logger}}", loggers = ["{{logger}}"] }
+            """
+        );
+        var peer = cluster.GetEndpoint(3);
+
+        // Close the sessions gracefully, because Akka.Remote reconnects only after its association has ended.
+        await cluster.System(3).Terminate();
+        await cluster.CrashAsync(3);
+        // A node that starts during the outage has never had a session with the peer.
+        await cluster.CrashAsync(2);
+        cluster.StartNode(2);
+
+        foreach (var node in cluster.RunningNodes)
+        {
+            var log = Assert.IsType<RecordingLog>(cluster.System(node).Settings.StdoutLogger);
+            var attempts = log.CountFailedAttempts(peer);
+            await UdpSystem.Until(() => log.CountFailedAttempts(peer) > attempts, "another connection attempt has failed");
+            var lines = log.GetLinesSinceReachable(peer);
+            Assert.Single(lines, line => line.StartsWith("F106", StringComparison.Ordinal));
+            Assert.All(lines, line => Assert.Matches(@"^F\d{3} ", line));
+        }
+    }
+
+    private sealed class RecordingLog : AkkaLog
+    {
+        private readonly ConcurrentQueue<string> _received = new();
+        private readonly ConcurrentQueue<string> _written = new();
+
+        public int CountFailedAttempts(string peer) =>
+            _received.Count(line =>
+                line.Contains("Tried to associate", StringComparison.Ordinal) && line.Contains(peer, StringComparison.Ordinal)
+            );
+
+        public List<string> GetLinesSinceReachable(string peer) =>
+            [
+                .. _written
+                    .Where(line => line.Contains(peer, StringComparison.Ordinal))
+                    .Reverse()
+                    .TakeWhile(line => !line.StartsWith("F104", StringComparison.Ordinal)),
+            ];
+
+        protected override void Log(object message)
+        {
+            base.Log(message);
+            _received.Enqueue($"{message}");
+        }
+
+        protected override void Write(LogEvent logEvent, string suffix) => _written.Enqueue($"{logEvent.Message}");
+    }
+}

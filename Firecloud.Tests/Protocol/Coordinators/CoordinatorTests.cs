@@ -1,0 +1,434 @@
+// Tests request ordering, forwarding and batching in the Coordinator, both alone and in an in-memory cluster of four
+// coordinators.
+using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Coordinators;
+
+public class CoordinatorTests
+{
+    private static readonly CoordinatorLimits Limits = new(
+        GatewayHarness.Limits,
+        OwnerHarness.Limits,
+        MaxGateways: 100,
+        FrameSize: 48 * 1024
+    );
+
+    [Fact]
+    public void Coordinator_replies_to_a_remote_gateway_in_one_batch()
+    {
+        var node = CreateNode(0);
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a")), Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
+        var (gateway, batch) = Assert.Single(node.Flush().ToGateway);
+        Assert.Equal(("there", 0), (gateway.GetAddress<string>(), batch.From));
+        Assert.Equal([1ul, 2], batch.Replies.Select(r => r.Id.Number));
+        Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.BallotMismatch, r.Status));
+    }
+
+    // A batch is executed only if its sequence number exceeds that of every batch already received from the same gateway.
+    // Mutation tests cover this rule with the mutant ExecuteReorderedRequests.
+    [Fact]
+    public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
+    {
+        var node = CreateNode(0);
+        node.OnRequests(Batch(5, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        foreach (var serial in new ulong[] { 5, 4, 1 })
+        {
+            node.OnRequests(Batch(serial, Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
+        }
+        Assert.Equal([1ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
+        node.OnRequests(Batch(6, Make.Request(3, Make.Put("c"))), new ReplyTarget("there"));
+        Assert.Equal([3ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
+        // Sequence numbers are tracked separately for each gateway.
+        node.OnRequests(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), new ReplyTarget("elsewhere"));
+        Assert.Equal(new ReplyTarget("elsewhere"), Assert.Single(node.Flush().ToGateway).Gateway);
+    }
+
+    // After a restart, the local replica still holds the promises that it persisted. It would reject writes with any ballot below
+    // the promised one.
+    [Fact]
+    public void Coordinator_starts_with_a_ballot_above_the_promise_of_the_local_replica()
+    {
+        var node = CreateNode(0);
+        node.OnPromises([.. Enumerable.Repeat(Make.Ballot(7), Make.Configuration().Shards)]);
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        Assert.Equal(8u, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Ballot.Round);
+    }
+
+    [Fact]
+    public void RecentGateways_returns_the_gateways_that_sent_a_request_in_the_last_second()
+    {
+        var node = CreateNode(0);
+        node.OnTick(10_000);
+        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("early"));
+        node.OnTick(10_900);
+        node.OnRequests(new RequestBatch(2, 1, [Make.Request(2, Make.Put("a"))]), new ReplyTarget("late"));
+        Assert.Equal([new ReplyTarget("late"), new ReplyTarget("early")], node.GetRecentGateways());
+        node.OnTick(11_100);
+        Assert.Equal([new ReplyTarget("late")], node.GetRecentGateways());
+    }
+
+    [Fact]
+    public void Coordinator_replies_NotReady_before_joining_a_cluster()
+    {
+        var node = CreateNode(0);
+        node.IsReady = false;
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        Assert.Equal(ReplyStatus.NotReady, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
+    }
+
+    [Fact]
+    public void Coordinator_forwards_a_request_to_the_shard_owner_and_relays_the_reply_to_the_gateway()
+    {
+        var node = CreateNode(2);
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            new ReplyTarget("there")
+        );
+        var output = node.Flush();
+        Assert.Empty(output.ToGateway);
+        var (member, batch) = Assert.Single(output.ToCoordinator);
+        var forwarded = Assert.Single(batch.Requests);
+        Assert.Equal(
+            (0, 1ul, RequestMode.AsOwner | RequestMode.RequireHigherBallot),
+            (member, forwarded.Id.Number, forwarded.Mode)
+        );
+        node.OnReplies(
+            new ReplyBatch(
+                0,
+                [
+                    new Reply
+                    {
+                        Id = forwarded.Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.BallotMismatch,
+                        Ballot = Make.Ballot(5),
+                    },
+                ]
+            )
+        );
+        var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
+        Assert.Equal(("there", ReplyStatus.BallotMismatch), (gateway.GetAddress<string>(), replies.Replies[0].Status));
+        // A duplicate reply is ignored because the forwarded request is no longer pending.
+        node.OnReplies(
+            new ReplyBatch(
+                0,
+                [
+                    new Reply
+                    {
+                        Id = forwarded.Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Deposed,
+                    },
+                ]
+            )
+        );
+        Assert.Empty(node.Flush().ToGateway);
+    }
+
+    [Fact]
+    public void Coordinator_tells_the_gateway_to_retry_a_forwarded_request_if_the_owner_becomes_unreachable()
+    {
+        var node = CreateNode(2);
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            new ReplyTarget("there")
+        );
+        Assert.Single(node.Flush().ToCoordinator);
+        node.SetReachable([0, 1, 2]);
+        Assert.Empty(node.Flush().ToGateway);
+        // The owner may have executed the request, so the gateway must start a new attempt instead of resending the same attempt.
+        node.SetReachable([1, 2]);
+        var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
+        Assert.Equal(
+            ("there", 1ul, 1, ReplyStatus.Deposed),
+            (gateway.GetAddress<string>(), replies.Replies[0].Id.Number, replies.Replies[0].Attempt, replies.Replies[0].Status)
+        );
+        // A late reply is ignored, and the gateway is not notified twice.
+        node.OnReplies(
+            new ReplyBatch(
+                0,
+                [
+                    new Reply
+                    {
+                        Id = replies.Replies[0].Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Done,
+                    },
+                ]
+            )
+        );
+        node.SetReachable([1]);
+        Assert.Empty(node.Flush().ToGateway);
+    }
+
+    [Fact]
+    public void Coordinator_redirects_a_non_forwardable_request_to_the_shard_owner()
+    {
+        var node = CreateNode(2);
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        var output = node.Flush();
+        Assert.Empty(output.ToCoordinator);
+        Assert.Equal(ReplyStatus.Redirect, Assert.Single(output.ToGateway).Batch.Replies[0].Status);
+    }
+
+    [Fact]
+    public void Coordinator_takes_over_a_shard_from_an_unreachable_owner()
+    {
+        var node = CreateNode(2);
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.SetReachable([1, 2, 3]);
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
+        Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
+    }
+
+    [Fact]
+    public void Coordinator_takes_over_a_shard_from_an_owner_that_is_suspected_to_have_failed()
+    {
+        var node = CreateNode(2);
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            new ReplyTarget("there")
+        );
+        Assert.Single(node.Flush().ToCoordinator);
+        node.SetReachable([0, 1, 2, 3], suspected: [0]);
+        Assert.Equal(ReplyStatus.Deposed, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
+        node.OnRequests(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
+        Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
+    }
+
+    [Fact]
+    public void Coordinator_releases_all_shards_after_a_process_pause()
+    {
+        var node = CreateNode(0);
+        node.Wake(1000);
+        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        node.Flush();
+        node.Wake(1400);
+        Assert.Equal(1, node.Proposer.OwnedShardCount);
+        node.Wake(2000);
+        Assert.Equal(0, node.Proposer.OwnedShardCount);
+    }
+
+    [Fact]
+    public void Coordinator_tolerates_longer_pauses_before_releasing_its_shards_under_CPU_starvation()
+    {
+        var node = CreateNode(0);
+        node.Gateway.TimeoutMultiplier = 4;
+        node.Wake(1000);
+        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        node.Flush();
+        node.Wake(3000);
+        Assert.Equal(1, node.Proposer.OwnedShardCount);
+        node.Wake(5200);
+        Assert.Equal(0, node.Proposer.OwnedShardCount);
+    }
+
+    // An idle node receives only timer ticks, so the tick interval must not be mistaken for a process pause.
+    [Fact]
+    public void Coordinator_does_not_treat_a_long_tick_interval_as_a_process_pause()
+    {
+        var node = CreateNode(0, Limits with { TickMs = 1000 });
+        node.Wake(0);
+        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        node.Flush();
+        for (var now = 1000; now <= 10_000; now += 1050)
+            node.Wake(now);
+        Assert.Equal(1, node.Proposer.OwnedShardCount);
+        node.Wake(12_000);
+        Assert.Equal(0, node.Proposer.OwnedShardCount);
+    }
+
+    [Fact]
+    public void Coordinator_treats_a_request_sender_as_inactive_after_one_idle_second()
+    {
+        var node = CreateNode(0);
+        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
+        node.OnTick(100_900);
+        Assert.Single(node.GetRecentGateways());
+        node.OnTick(101_100);
+        Assert.Empty(node.GetRecentGateways());
+    }
+
+    [Fact]
+    public void Put_submitted_at_the_shard_owner_goes_directly_to_the_replicas_without_forwarding()
+    {
+        var node = CreateNode(0);
+        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        var output = node.Flush();
+        Assert.Equal(ReplicaOperation.Accept, Assert.Single(Assert.Single(output.ToReplicas).Request.Items).Operation);
+        Assert.Empty(output.ToCoordinator);
+    }
+
+    [Fact]
+    public void Coordinator_sends_concurrent_puts_to_the_replicas_in_one_batch()
+    {
+        var node = CreateNode(0);
+        for (var i = 0; i < 50; i++)
+            node.Submit(new PendingCall(new Key($"k{i}"), Make.Put("v"), 5000));
+        Assert.Equal(50, Assert.Single(node.Flush().ToReplicas).Request.Items.Count);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    [InlineData(3)]
+    public void Basic_operations_succeed_on_any_node(int nodeIndex)
+    {
+        var cluster = new InMemoryCluster();
+        Assert.Equal(ResultKind.Done, cluster.Run(nodeIndex, Make.Put("1")).Kind);
+        Assert.Equal("1", Make.Text(cluster.Run(nodeIndex, Operation.Get).Value));
+        Assert.Equal(6, cluster.Run(nodeIndex, Operation.Increment(5)).Number);
+        Assert.Equal("6", Make.Text(cluster.Run(nodeIndex, Operation.Put(Make.Bytes("x"), true)).Value));
+        Assert.Equal(Outcome.NotANumber, cluster.Run(nodeIndex, Operation.Increment(1)).Outcome);
+        Assert.Equal(Outcome.NotMatched, cluster.Run(nodeIndex, Operation.CompareAndSet(Make.Bytes("y"), null)).Outcome);
+        Assert.Equal("x", Make.Text(cluster.Run(nodeIndex, Operation.Delete(returnsOld: true)).Value));
+        for (var i = 0; i < 4; i++)
+            Assert.Null(cluster.Run(i, Operation.Get).Value);
+    }
+
+    // A shard owner must also announce chosen versions to the gateway on its own node. The gateway needs a recent version to
+    // determine the outcome of a retried write after many other writes to the key.
+    [Fact]
+    public void Shard_owner_announces_chosen_versions_to_its_local_gateway()
+    {
+        var cluster = new InMemoryCluster();
+        var written = cluster.Run(nodeIndex: 1, Make.Put("a")).Version;
+        Assert.False(written.IsNone);
+        Assert.True(cluster.Nodes[0].Gateway.GetFloor(0) < written);
+        Assert.Equal(written, Assert.Single(cluster.Nodes[0].TakeAnnouncements()!.Announcements).Chosen);
+        Assert.Equal(written, cluster.Nodes[0].Gateway.GetFloor(0));
+    }
+
+    [Fact]
+    public void Competing_coordinators_neither_lose_nor_duplicate_increments()
+    {
+        for (var seed = 1; seed <= 200; seed++)
+        {
+            var cluster = new InMemoryCluster(seed);
+            var calls = Enumerable
+                .Range(0, 30)
+                .Select(i => cluster.Submit(i % 4, Operation.Increment(1), mustOwn: i % 3 == 0))
+                .ToList();
+            cluster.RunUntilIdle();
+            Assert.True(calls.TrueForAll(c => c.Task.IsCompleted), $"seed {seed}");
+            var results = calls.ConvertAll(GatewayHarness.GetResult);
+            var done = results.Count(r => r.Kind == ResultKind.Done);
+            var unknown = results.Count(r => r.Kind == ResultKind.Unknown);
+            var numbers = results.Where(r => r.Kind == ResultKind.Done).Select(r => r.Number).ToList();
+            Assert.True(numbers.Distinct().Count() == numbers.Count, $"seed {seed}: two increments returned the same value");
+            var text = Make.Text(cluster.Run(0, Operation.Get).Value);
+            var sum = int.Parse(text ?? "0", System.Globalization.CultureInfo.InvariantCulture);
+            Assert.True(
+                sum >= done && sum <= done + unknown,
+                $"seed {seed}: the counter is {sum} after {done} successful increments and {unknown} with an unknown outcome"
+            );
+        }
+    }
+
+    private static Coordinator CreateNode(int self, CoordinatorLimits? limits = null)
+    {
+        var node = new Coordinator(Make.Configuration(), self, (ulong)(100 + self), limits ?? Limits, new Random(1))
+        {
+            IsReady = true,
+        };
+        node.OnTick(100_000);
+        return node;
+    }
+
+    private static RequestBatch Batch(ulong serial, params Request[] requests) => new(55, serial, requests);
+
+    // Connects four coordinators and their replicas in memory. A nonzero seed randomizes the delivery order, but messages between
+    // the same two nodes stay in order.
+    private sealed class InMemoryCluster
+    {
+        private readonly ReplicaSet _replicas = new();
+        private readonly Coordinator[] _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i))];
+        private readonly Queue<Action>[] _channels = [.. Enumerable.Range(0, 16).Select(_ => new Queue<Action>())];
+        private readonly Random? _random;
+        private long _now = 100_000;
+
+        public Coordinator[] Nodes => _nodes;
+
+        public InMemoryCluster(int seed = 0) => _random = seed == 0 ? null : new Random(seed);
+
+        public OperationResult Run(int nodeIndex, Operation operation)
+        {
+            var call = Submit(nodeIndex, operation);
+            RunUntilIdle();
+            return GatewayHarness.GetResult(call);
+        }
+
+        public PendingCall Submit(int nodeIndex, Operation operation, bool mustOwn = false)
+        {
+            var call = new PendingCall(Make.Key, operation, 60_000);
+            if (mustOwn)
+                call.Mode = RequestMode.MustOwn;
+            _nodes[nodeIndex].Submit(call);
+            Flush(nodeIndex);
+            return call;
+        }
+
+        public void RunUntilIdle()
+        {
+            for (var idle = 0; idle < 40; )
+            {
+                var ready = Enumerable.Range(0, 16).Where(p => _channels[p].Count > 0).ToArray();
+                if (ready.Length == 0)
+                {
+                    idle++;
+                    _now += 50;
+                    for (var i = 0; i < 4; i++)
+                    {
+                        _nodes[i].OnTick(_now);
+                        Flush(i);
+                    }
+                    continue;
+                }
+                _channels[ready[_random?.Next(ready.Length) ?? 0]].Dequeue()();
+            }
+        }
+
+        private void Flush(int from)
+        {
+            var output = _nodes[from].Flush();
+            foreach (var (members, request) in output.ToReplicas)
+            {
+                for (var to = 0; to < 4; to++)
+                {
+                    if (members.Contains(to))
+                        SendToReplica(from, to, request);
+                }
+            }
+            foreach (var (to, batch) in output.ToCoordinator)
+                Send(from, to, () =>
+                    _nodes[to].OnRequests(batch, new ReplyTarget(from), new Requester(null, null, IsTrusted: true))
+                );
+            foreach (var (gateway, batch) in output.ToGateway)
+                Send(from, gateway.GetAddress<int>(), () => _nodes[gateway.GetAddress<int>()].OnReplies(batch));
+        }
+
+        private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
+            {
+                var response = _replicas.Acceptors[to].Handle(request)!;
+                Send(to, from, () => _nodes[from].Proposer.OnResponse(response));
+            });
+
+        private void Send(int from, int to, Action action) =>
+            _channels[4 * from + to]
+                .Enqueue(() =>
+                {
+                    action();
+                    Flush(to);
+                });
+    }
+}

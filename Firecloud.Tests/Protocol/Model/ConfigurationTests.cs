@@ -1,0 +1,81 @@
+// Tests the validation of a configuration and the order in which members are preferred as shard owners (see
+// docs/internals/protocol.md).
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Model;
+
+public class ConfigurationTests
+{
+    [Theory]
+    [InlineData(2, 1, 1, 1)]
+    [InlineData(1, 1, 2, 1)]
+    [InlineData(1, 1, 1)]
+    [InlineData(1)]
+    [InlineData(3, 1, 1, 1, 1, 1, 1, 1)]
+    public void Ownership_preference_of_each_shard_ranks_all_members_with_the_master_first(params int[] votes)
+    {
+        var configuration = Make.Configuration(16, votes);
+        var firstChoices = new HashSet<int>();
+        for (var shard = 0; shard < 16; shard++)
+        {
+            var ranks = Enumerable.Range(0, votes.Length).Select(m => configuration.Rank(shard, m)).ToArray();
+            Assert.Equal(Enumerable.Range(0, votes.Length), ranks.Order());
+            if (configuration.Votes.Master >= 0)
+                Assert.Equal(0, ranks[configuration.Votes.Master]);
+            firstChoices.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
+        }
+        // Check that the shards are spread over the members. Apart from the master, which always ranks first, every member must
+        // be the preferred owner of at least one shard.
+        Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), firstChoices.Count);
+    }
+
+    [Fact]
+    public void GetPreferredOwner_returns_the_candidate_with_the_highest_priority()
+    {
+        var configuration = Make.Configuration(7);
+        for (var shard = 0; shard < 7; shard++)
+        {
+            foreach (var candidates in MemberSet.FirstN(4).GetSubsets())
+            {
+                var expected = candidates.OrderBy(m => configuration.Rank(shard, m)).Append(-1).First();
+                Assert.Equal(expected, configuration.GetPreferredOwner(shard, candidates));
+            }
+        }
+    }
+
+    [Fact]
+    public void Configuration_rejects_invalid_arguments_with_an_actionable_message()
+    {
+        Member[] twoMembers = [new("a", 1), new("b", 1)];
+        AssertRejected("has 2 members but 3 vote counts. Specify one vote count per member", () =>
+            new Configuration(twoMembers, new Votes([1, 1, 1]), 1)
+        );
+        AssertRejected("Two members have the address a:1. Each member needs a unique address", () =>
+            new Configuration([twoMembers[0], twoMembers[0]], new Votes([1, 1]), 1)
+        );
+        AssertRejected("The shard count is 0, but it must be between 1 and 65536", () =>
+            new Configuration(twoMembers, new Votes([1, 1]), 0)
+        );
+        AssertRejected("The shard count is 65537, but it must be between 1 and 65536", () =>
+            new Configuration(twoMembers, new Votes([1, 1]), 65537)
+        );
+
+        static void AssertRejected(string message, Func<Configuration> create) =>
+            Assert.Contains(message, Assert.Throws<ArgumentException>(create).Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Key_to_shard_mapping_is_uniform_and_stable()
+    {
+        var counts = new int[64];
+        for (var i = 0; i < 64_000; i++)
+            counts[new Key($"key {i}").Shard(64)]++;
+        Assert.All(counts, c => Assert.InRange(c, 850, 1150));
+        // Shard numbers are part of the wire and disk formats, so these values must never change.
+        Assert.Equal((182, 224, 112), (Shard("a"), Shard("greeting"), Shard("k")));
+
+        static int Shard(string key) => new Key(key).Shard(256);
+    }
+}

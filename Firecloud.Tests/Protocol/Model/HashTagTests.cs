@@ -1,0 +1,44 @@
+using System.IO.Hashing;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Model;
+
+public sealed class HashTagTests
+{
+    // The first four cases are the examples of the Redis cluster specification.
+    [Theory]
+    [InlineData("{user1000}.following", "user1000")]
+    [InlineData("foo{}{bar}", "foo{}{bar}")]
+    [InlineData("foo{{bar}}zap", "{bar")]
+    [InlineData("foo{bar}{zap}", "bar")]
+    [InlineData("a}b{c", "a}b{c")]
+    [InlineData("}{a}", "a")]
+    [InlineData("{", "{")]
+    [InlineData("plain", "plain")]
+    public void Keys_and_lock_names_are_sharded_by_the_Redis_hash_tag_rule(string name, string hashed)
+    {
+        var expected = (uint)(XxHash3.HashToUInt64(Make.Bytes(hashed)) >> 32);
+        Assert.Equal(expected, new Key(name).ShardHash);
+        Assert.Equal(expected, new Key(LockNames.ToKey(Make.Bytes(name))).ShardHash);
+    }
+
+    [Fact]
+    public void Keys_with_the_same_hash_tag_spread_over_Merkle_tree_leaves_and_have_distinct_hashes()
+    {
+        var keys = Enumerable.Range(0, 100_000).Select(i => new Key($"{{tag}}{i}")).ToArray();
+        Assert.Single(keys.DistinctBy(key => key.Shard(65536)));
+        Assert.All(keys.CountBy(key => key.Leaf), leaf => Assert.InRange(leaf.Value, 1400, 1750));
+        Assert.InRange(keys.DistinctBy(key => key.Hash).Count(), 99_990, 100_000);
+    }
+
+    [Fact]
+    public void Reserved_keys_stay_in_their_shard_when_their_bytes_contain_braces()
+    {
+        const uint Braces = 0x7B41_7D05;
+        Assert.Equal(Braces, TransactionKeys.ForSlot((UInt128)Braces << 96).ShardHash);
+        Assert.Equal(Braces, ReservedKeys.CreateInShard(Braces, "{a}"u8).ShardHash);
+        Assert.All(Enumerable.Range(0, 256), shard => Assert.Equal(shard, TransactionKeys.ForBackupList(shard).Shard(256)));
+    }
+}
