@@ -36,8 +36,12 @@ public sealed class FirecloudClient : IFirecloudClient
     private readonly FirecloudClientOptions _options;
     private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
 
-    internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, bool isView = false) =>
-        (Operations, _options, _isView) = (operations, options, isView);
+    internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, bool isView = false)
+    {
+        Operations = operations;
+        _options = options;
+        _isView = isView;
+    }
 
     internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
         : this(new StoreOperations(connection, options), options) { }

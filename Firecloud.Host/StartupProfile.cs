@@ -19,8 +19,12 @@ internal sealed class StartupProfile : IDisposable
     private readonly string _ownPath;
     private readonly Action<string?> _useProfile;
 
-    private StartupProfile(string path, Action<string?> useProfile) =>
-        (_sharedPath, _ownPath, _useProfile) = (path, $"{path}.{Path.GetRandomFileName()}", useProfile);
+    private StartupProfile(string path, Action<string?> useProfile)
+    {
+        _sharedPath = path;
+        _ownPath = $"{path}.{Path.GetRandomFileName()}";
+        _useProfile = useProfile;
+    }
 
     /// <summary>Starts replaying and recording a command's JIT profile. Call this method at most once per process.</summary>
     /// <returns>The profile, or null if the user has no private cache directory or the operating system is not Linux.</returns>

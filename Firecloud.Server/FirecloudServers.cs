@@ -49,7 +49,8 @@ public sealed class FirecloudServers : IAsyncDisposable
         ArgumentNullException.ThrowIfNull(node);
         if (FirecloudNode.Find(system) != node)
             throw new ArgumentException("The node does not run in the specified actor system.", nameof(node));
-        var (servers, settings) = (new FirecloudServers(), node.Settings);
+        var servers = new FirecloudServers();
+        var settings = node.Settings;
         // The Redis and HTTP servers share one user registry, so that failed logins on either port count towards the same limit.
         var users = new UserRegistry(settings.Access.Users, system.Time());
         try

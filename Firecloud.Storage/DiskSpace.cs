@@ -35,8 +35,10 @@ internal sealed class DiskSpace
     /// </summary>
     public DiskSpace(string directory, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
     {
-        (_path, _temporaryPath) = (Path.Combine(directory, ReserveFileName), Path.Combine(directory, TemporaryFileName));
-        (_reserveBytes, _writeBufferBytes) = (reserveBytes, writeBufferBytes);
+        _path = Path.Combine(directory, ReserveFileName);
+        _temporaryPath = Path.Combine(directory, TemporaryFileName);
+        _reserveBytes = reserveBytes;
+        _writeBufferBytes = writeBufferBytes;
         _getFreeBytes = free ?? CreateFreeSpaceQuery(directory);
         File.Delete(_temporaryPath);
         if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)

@@ -39,12 +39,10 @@ internal sealed class LeafJournal
     public LeafJournal(int shards, int rows, int maxLeavesPerRow)
     {
         var leafCount = shards * MerkleTree.LeafCount;
-        (_maxLeavesPerRow, _leaves, _ringSequenceByLeaf, _dedicatedSequenceByLeaf) = (
-            maxLeavesPerRow,
-            new LeafState[leafCount],
-            new ulong[leafCount],
-            new ulong[leafCount]
-        );
+        _maxLeavesPerRow = maxLeavesPerRow;
+        _leaves = new LeafState[leafCount];
+        _ringSequenceByLeaf = new ulong[leafCount];
+        _dedicatedSequenceByLeaf = new ulong[leafCount];
         _ring = new (ulong, int[])[rows];
         Array.Fill(_ring, (0ul, []));
     }
@@ -65,7 +63,9 @@ internal sealed class LeafJournal
             for (var i = 0; i < leafIndexes.Length && changes.MoveNext(); i++)
             {
                 var (leafIndex, leaf) = changes.Current;
-                (leafIndexes[i], _leaves[leafIndex], _ringSequenceByLeaf[leafIndex]) = (leafIndex, leaf, _sequence);
+                leafIndexes[i] = leafIndex;
+                _leaves[leafIndex] = leaf;
+                _ringSequenceByLeaf[leafIndex] = _sequence;
             }
             ref var slot = ref _ring[_sequence % (ulong)_ring.Length];
             foreach (var leafIndex in slot.LeafIndexes)
@@ -91,7 +91,8 @@ internal sealed class LeafJournal
                     $"A leaf of shard {RocksLayout.ShardOf(key)}",
                     $"the store has only {shards} shards."
                 );
-            (_leaves[leafIndex], _dedicatedSequenceByLeaf[leafIndex]) = (state, sequence);
+            _leaves[leafIndex] = state;
+            _dedicatedSequenceByLeaf[leafIndex] = sequence;
         }
         foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
         {
@@ -104,7 +105,10 @@ internal sealed class LeafJournal
         foreach (var (leafIndex, state) in row.Leaves)
         {
             if (row.Sequence > _dedicatedSequenceByLeaf[leafIndex] && row.Sequence > _ringSequenceByLeaf[leafIndex])
-                (_leaves[leafIndex], _ringSequenceByLeaf[leafIndex]) = (state, row.Sequence);
+            {
+                _leaves[leafIndex] = state;
+                _ringSequenceByLeaf[leafIndex] = row.Sequence;
+            }
         }
         _sequence = Math.Max(_sequence, row.Sequence);
         _ring[row.Sequence % (ulong)_ring.Length] = (row.Sequence, [.. row.Leaves.Select(l => l.LeafIndex)]);
@@ -132,7 +136,8 @@ internal sealed class LeafJournal
 
     private void WriteDedicatedRow(int leafIndex, RocksBatch writeBatch)
     {
-        (_ringSequenceByLeaf[leafIndex], _dedicatedSequenceByLeaf[leafIndex]) = (0, _sequence);
+        _ringSequenceByLeaf[leafIndex] = 0;
+        _dedicatedSequenceByLeaf[leafIndex] = _sequence;
         var payload = writeBatch.BeginEntry(
             RocksTable.Leaf,
             leafIndex / MerkleTree.LeafCount,

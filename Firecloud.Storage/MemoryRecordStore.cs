@@ -43,7 +43,8 @@ internal sealed class MemoryRecordStore : IOpenStore
             _trees[i] = new MerkleTree();
         _promised = new Ballot[shards];
         _purgeWatermarks = new RecordVersion[shards];
-        (_tombstones, Tombstones) = (new SortedKeySet?[shards], new TombstoneCounts(shards));
+        _tombstones = new SortedKeySet?[shards];
+        Tombstones = new TombstoneCounts(shards);
         CrashVector = new CrashVector(members);
     }
 
@@ -340,7 +341,8 @@ internal sealed class MemoryRecordStore : IOpenStore
             var stored = _previous[key] = Get(key);
             _changed.Add(key.Span);
             var bytes = SetEntryBytes + 3 * key.Length + stored.Record.SizeInBytes;
-            (_bytes, store._snapshotBytes) = (_bytes + bytes, store._snapshotBytes + bytes);
+            _bytes += bytes;
+            store._snapshotBytes += bytes;
         }
 
         public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, int maxCount)
@@ -358,7 +360,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         {
             if (store._snapshots.Remove(this))
                 store._snapshotBytes -= _bytes;
-            (_previous, _changed) = ([], new()); // The replica may still refer to this object.
+            _previous = [];
+            _changed = new(); // The replica may still refer to this object.
         }
 
         private StoredRecord Get(Key key) =>

@@ -37,11 +37,9 @@ internal sealed class RocksDirectory : IDisposable
         _isReadOnly = isReadOnly;
         _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
         Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);
-        (_directory, _writeBufferBytes, _idleFlushDelay) = (
-            options.DataDirectory,
-            options.EffectiveWriteBufferBytes,
-            options.IdleFlushDelay
-        );
+        _directory = options.DataDirectory;
+        _writeBufferBytes = options.EffectiveWriteBufferBytes;
+        _idleFlushDelay = options.IdleFlushDelay;
         StoreFormat.Check(options);
         var syncMarker = StoreDirectory.Prepare(_directory, isReadOnly);
         try
@@ -179,7 +177,8 @@ internal sealed class RocksDirectory : IDisposable
         // Without this option, the call would block until the flush could run without stalling writes.
         Native.Instance.rocksdb_flushoptions_set_allow_write_stall(options.Handle, 1);
         _db.Flush(options);
-        (_bufferedBytes, _garbageBytes) = (0, 0);
+        _bufferedBytes = 0;
+        _garbageBytes = 0;
         _sinceFlush.Restart();
     }
 
@@ -201,8 +200,11 @@ internal sealed class RocksDirectory : IDisposable
         _bufferedBytes += writtenBytes;
         _garbageBytes += garbageBytes;
         if (_bufferedBytes >= _writeBufferBytes)
+        {
             // RocksDB flushes a full write buffer automatically, so restart the counts of buffered and obsolete bytes.
-            (_bufferedBytes, _garbageBytes) = (0, 0);
+            _bufferedBytes = 0;
+            _garbageBytes = 0;
+        }
         if (_garbageBytes >= 2 * _writeBufferBytes)
             Flush();
     }

@@ -74,7 +74,8 @@ internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
     )
     {
         Scans++;
-        var (found, untilMs) = (new List<byte[]>(), RocksLayout.ExpiryTimeOf(rows.End));
+        var found = new List<byte[]>();
+        var untilMs = RocksLayout.ExpiryTimeOf(rows.End);
         foreach (var (row, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), rows.Start, rows.End))
         {
             directory.VerifyChecksum(row, value);

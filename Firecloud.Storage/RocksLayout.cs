@@ -182,15 +182,14 @@ internal static class RocksLayout
         var format = reader.ReadVarint();
         if (format != Format)
             return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
-        var (member, shards) = (reader.ReadInt32(), reader.ReadInt32());
+        var member = reader.ReadInt32();
+        var shards = reader.ReadInt32();
         var votes = new int[reader.ReadCount(1)];
         for (var i = 0; i < votes.Length; i++)
             votes[i] = reader.ReadInt32();
-        var (storeId, clusterId, flags) = (
-            reader.ReadFixed64(),
-            reader.ReadFixed64(),
-            reader.ReadFlags(IsRecovering | ReplacesLost | JoinedLater)
-        );
+        var storeId = reader.ReadFixed64();
+        var clusterId = reader.ReadFixed64();
+        var flags = reader.ReadFlags(IsRecovering | ReplacesLost | JoinedLater);
         var identity = new StoreIdentity(storeId)
         {
             ClusterId = clusterId,

@@ -57,7 +57,9 @@ internal sealed class RocksRecordStore : IOpenStore
     public RocksRecordStore(RocksStoreOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
-        (_directoryPath, _members, _shards) = (options.DataDirectory, Votes.MaxMembers, options.Shards);
+        _directoryPath = options.DataDirectory;
+        _members = Votes.MaxMembers;
+        _shards = options.Shards;
         _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
         _expiry = new RocksExpiryIndex(_shards, options.MaxCachedDueKeys);
         _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
@@ -329,8 +331,10 @@ internal sealed class RocksRecordStore : IOpenStore
         if (EnsureUsable(_pending).IsEmpty)
             return new ValueTask(_syncTask);
         Invariant.That(_syncTask.IsCompleted); // Only one sync may be in progress at a time.
-        (_syncing, _pending) = (_pending, _syncing.Recycle());
-        var changes = _syncing;
+        var recycled = _syncing.Recycle();
+        var changes = _pending;
+        _syncing = changes;
+        _pending = recycled;
         _syncTask = _syncThread.RunAsync(() => Write(changes));
         return new ValueTask(_syncTask);
     }

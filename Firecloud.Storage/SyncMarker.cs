@@ -48,7 +48,8 @@ internal sealed class SyncMarker : IDisposable
     /// <summary>Atomically creates the sync marker file for a new store.</summary>
     public static SyncMarker Create(string directory)
     {
-        var (path, temporaryPath) = (Path.Combine(directory, FileName), Path.Combine(directory, TemporaryFileName));
+        var path = Path.Combine(directory, FileName);
+        var temporaryPath = Path.Combine(directory, TemporaryFileName);
         DurableFiles.Write(temporaryPath, [.. EncodeSlot(0), .. new byte[PageBytes - SlotBytes], .. EncodeSlot(0)]);
         File.Move(temporaryPath, path, overwrite: true);
         return new SyncMarker(path);

@@ -46,7 +46,10 @@ internal sealed class SyncThread : IDisposable
         {
             _isStopping = true;
             if (Thread.CurrentThread == _thread)
-                (dropped, _pendingWork) = (_pendingWork, null);
+            {
+                dropped = _pendingWork;
+                _pendingWork = null;
+            }
             Monitor.Pulse(_gate);
         }
         if (Thread.CurrentThread != _thread)

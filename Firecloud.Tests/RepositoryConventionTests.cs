@@ -66,6 +66,16 @@ public partial class RepositoryConventionTests
         }
     }
 
+    [Fact]
+    public void Product_code_assigns_a_tuple_of_values_only_to_swap_two_variables() =>
+        Assert.Empty(
+            from source in Sources
+            where Regex.IsMatch(source.Path, @"^(Firecloud\.(?!\w*Tests)|integrations/)")
+            from line in source.Lines
+            where TupleAssignment().IsMatch(line) && !Swap().IsMatch(line)
+            select $"{source.Path}: {line.Trim()}"
+        );
+
     // A type may be partial for a source generator, but it must have only one hand-written declaration.
     [Fact]
     public void Partial_types_are_declared_in_only_one_file()
@@ -136,6 +146,12 @@ public partial class RepositoryConventionTests
                 && !f.Path.Contains("/bin/")
             )
             .Select(f => (f.Path, File.ReadAllLines(f.Full)));
+
+    [GeneratedRegex(@"^ *(var )?\(.+, .+\) = \((\w.*, .+\);)?$")]
+    private static partial Regex TupleAssignment();
+
+    [GeneratedRegex(@"\((.+), (.+)\) = \(\2, \1\);")]
+    private static partial Regex Swap();
 
     [GeneratedRegex(@"\bpartial (?:class|struct|record|interface)(?: struct| class)? (\w+)")]
     private static partial Regex PartialClass();

@@ -40,7 +40,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// </summary>
     public static Caller? Identify(NodeContext node, ActorSystem system, IActorRef sender, Frame frame)
     {
-        var (address, access) = (sender.Path.Address, node.Settings.Access);
+        var address = sender.Path.Address;
+        var access = node.Settings.Access;
         var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
         // If a secret is configured, a member must have used the members' secret. Its address alone proves nothing, because a
         // client can claim a host name before that name becomes a member's.
@@ -111,7 +112,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// <returns>A denial reason if the caller may read none of the watched keys, and otherwise null.</returns>
     public string? Restrict(ref WatchRequest request)
     {
-        var (prefix, principal) = (request.Prefix, Principal);
+        var prefix = request.Prefix;
+        var principal = Principal;
         var denial = GetDenial(AccessLevel.Read, request.IsExactKey ? GetKeyOrLockName(prefix) : prefix);
         if (denial is null || request.IsExactKey || principal.Level < AccessLevel.Read)
             return denial;

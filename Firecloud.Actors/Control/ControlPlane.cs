@@ -59,7 +59,11 @@ internal sealed class ControlPlane
         Action<ActorSystem>? onSystemCreated = null
     )
     {
-        (_owner, _settings, _queries, _getMap, _freeBytes) = (owner, settings, queries, getMap, freeBytes);
+        _owner = owner;
+        _settings = settings;
+        _queries = queries;
+        _getMap = getMap;
+        _freeBytes = freeBytes;
         _onSystemCreated = onSystemCreated;
         _log = Logging.GetLogger(owner, "control");
         _running = Task.Run(RunAsync);

@@ -76,7 +76,8 @@ internal sealed class ControlSystem
     /// <summary>Returns the current control plane status, with the balancer decision left unset.</summary>
     public ControlPlaneStatus GetStatus()
     {
-        var (members, unreachable) = (LiveMembers.ToArray(), _cluster.State.Unreachable);
+        var members = LiveMembers.ToArray();
+        var unreachable = _cluster.State.Unreachable;
         // After a restart, the previous incarnation of a node remains a member until it is downed.
         var nodes = members
             .OrderBy(unreachable.Contains)

@@ -72,7 +72,8 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
 
     private Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        var (master, codec) = (Resolve(node, ActorNames.Master), Codec.AnyCluster);
+        var master = Resolve(node, ActorNames.Master);
+        var codec = Codec.AnyCluster;
         return RemoteActors.AskAsync(master, codec.Encode(request), codec.DecodeOrNull, timeout, cancellationToken);
     }
 }

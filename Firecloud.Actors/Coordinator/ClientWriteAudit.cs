@@ -84,7 +84,8 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // transaction's writes are already listed in the entry for its commit.
     private (string Name, Key[] Keys)? Describe(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
-        var (key, operation) = (remote.Key, remote.Operation);
+        var key = remote.Key;
+        var operation = remote.Operation;
         if (TransactionKeys.IsSlot(key.Span))
             return DescribeSlotWrite(remote, reply, principal, isRefused);
         if (PageKeys.TryParse(key.Span, out var collection, out _, out _))

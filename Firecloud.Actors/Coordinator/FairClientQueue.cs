@@ -51,7 +51,9 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     /// <summary>Dequeues the next frame in fair order, unless the queue is empty or the byte budget is used up.</summary>
     public bool TryDequeue(out Frame frame, out IActorRef sender, out Caller caller)
     {
-        (frame, sender, caller) = (null!, null!, default);
+        frame = null!;
+        sender = null!;
+        caller = default;
         if (_remainingBudgetBytes <= 0 || !_frames.TryDequeue(out var next))
             return false;
         (frame, sender, caller) = next;
@@ -66,7 +68,8 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     {
         var client = (caller.Requester.Principal, sender.Path.Address);
         var flow = _waitingClients.GetValueOrDefault(client).Flow ?? new Flow(client.Principal ?? "");
-        var (cost, share) = (Math.Max(MinFrameCost, frame.Bytes.Length), maxQueuedBytes / Math.Max(1, _frames.PrincipalCount));
+        var cost = Math.Max(MinFrameCost, frame.Bytes.Length);
+        var share = maxQueuedBytes / Math.Max(1, _frames.PrincipalCount);
         if (_frames.Cost + cost > maxQueuedBytes && _frames.GetCost(flow.Principal) + cost > share)
             return;
         // Copy the bytes, because a slice would keep the entire receive buffer alive.

@@ -47,7 +47,8 @@ internal sealed class OperationMeter(NodeCounters counters)
         var hasWindowEnded = nowMs - _windowStartMs >= WindowMs;
         if (nowMs - _lastSummaryMs < SummaryIntervalMs || (!_hasNewSamples && !hasWindowEnded))
             return null;
-        (_lastSummaryMs, _hasNewSamples) = (nowMs, false);
+        _lastSummaryMs = nowMs;
+        _hasNewSamples = false;
         OperationStatus[] summary = [.. _statisticsByKind.OfType<OperationStatistics>().Select(k => k.Status)];
         if (hasWindowEnded)
         {

@@ -25,7 +25,9 @@ internal sealed class OtherCells
 
     public OtherCells(ActorSystem system, IActorRef self, Gateway gateway, NodeContext node)
     {
-        (_system, _self, _codec) = (system, self, new Codec(Votes.MaxMembers, node.Configuration.Shards));
+        _system = system;
+        _self = self;
+        _codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
         _nodes = new RemoteActors(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
         Links.Changed = () => node.OtherCells = Links.CreateView();

@@ -40,7 +40,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
 
     public void SampleStreams()
     {
-        var (nowMs, counters) = (_node.Time.MonotonicMs(), _node.Counters);
+        var nowMs = _node.Time.MonotonicMs();
+        var counters = _node.Counters;
         var (kind, records) =
             _membershipView?.State == NodeState.Recovering
                 ? ("recovery", counters.RecordsRecovered)
@@ -53,7 +54,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     public NodeStatus BuildStatus(TransportStatistics? transport)
     {
         SampleStreams();
-        var (configuration, view) = (_node.Configuration, _membershipView);
+        var configuration = _node.Configuration;
+        var view = _membershipView;
         var usable = view?.Usable ?? [];
         return new NodeStatus
         {

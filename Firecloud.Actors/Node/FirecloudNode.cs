@@ -72,7 +72,8 @@ public sealed class FirecloudNode : IExtension, IStore
         Reloader.Register(
             (_, config) => PrepareClusterId(NodeSettings.From(config).DeclaredClusterId, isAssigned: tryRelease is not null)
         );
-        var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
+        var context = _context;
+        var reopenStore = (Func<IOpenStore>)(() => OpenStore(settings, boot));
         _control = new MemberControlPlane(system);
         _control.OnConfigurationInstalled(context);
         var onContextChanged = (Action<NodeContext>)(next => _control.OnConfigurationInstalled(_context = next));
@@ -361,7 +362,8 @@ public sealed class FirecloudNode : IExtension, IStore
 
     private static IOpenStore OpenStore(NodeSettings settings, ulong boot)
     {
-        var (storage, configuration) = (settings.Storage, settings.Configuration);
+        var storage = settings.Storage;
+        var configuration = settings.Configuration;
         return storage.IsOnDisk
             ? RocksRecordStore.OpenOrRecreate(storage.StoreOptions)
             : new MemoryRecordStore(configuration.Shards, configuration.Members.Count)
@@ -380,10 +382,8 @@ public sealed class FirecloudNode : IExtension, IStore
         var members = record.Configuration.Members;
         var configuredMember = settings.Self < members.Count ? members[settings.Self] : Firecloud.Protocol.Model.Member.Vacant;
         var slot = members.ToList().FindIndex(m => m.HasSameAddress(settings.Address));
-        var (isInConfiguredSlot, isCurrentStore) = (
-            slot == settings.Self,
-            identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch
-        );
+        var isInConfiguredSlot = slot == settings.Self;
+        var isCurrentStore = identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch;
         if (isInConfiguredSlot && (isCurrentStore || !identity.IsComplete))
             return null;
         // An existing member was restarted at a new address with its current store. The node may start, and then waits until the

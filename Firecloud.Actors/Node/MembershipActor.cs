@@ -150,7 +150,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     // installed the new configuration yet.
     private void OnConfigurationInstalled(ConfigurationInstalled installed)
     {
-        var (previous, bootstrap) = (_node.Configuration, _bootstrap);
+        var previous = _node.Configuration;
+        var bootstrap = _bootstrap;
         var isNewEpoch = installed.Record.Configuration.Epoch != previous.Epoch;
         _node = _node.WithConfiguration(installed.Record);
         _isViewPublished = false;
@@ -217,7 +218,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void SendHeartbeats()
     {
-        (_lastSentWatermarks, _lastHeartbeatMs) = (_bootstrap.CreateHeartbeat().StoreWatermarks, NowMs);
+        _lastSentWatermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
+        _lastHeartbeatMs = NowMs;
         for (var member = 0; member < _node.Peers.Count; member++)
         {
             if (member != _node.Self && _node.Peers[member] != Peer.Vacant)

@@ -62,7 +62,9 @@ internal sealed class NodeActor : UntypedActor
     )
     {
         _tryRelease = tryRelease;
-        (_node, _onContextChanged, _coordinatorCreated) = (node, onContextChanged, coordinatorCreated);
+        _node = node;
+        _onContextChanged = onContextChanged;
+        _coordinatorCreated = coordinatorCreated;
         IOpenStore? initialStore = store;
         _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
         _initialStore = StoreOpened.From(store);

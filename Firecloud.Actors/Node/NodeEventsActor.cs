@@ -20,7 +20,8 @@ internal sealed class NodeEventsActor : UntypedActor
 
     public NodeEventsActor(Configuration configuration, int self)
     {
-        (_configuration, _self) = (configuration, self);
+        _configuration = configuration;
+        _self = self;
         _quorum = new QuorumChanged(0, configuration.Votes.Quorum);
     }
 

@@ -40,7 +40,8 @@ internal sealed class DiskSpaceMonitor(
     public void Check()
     {
         _lastCheckMs = _node.Time.MonotonicMs();
-        var (storage, diskSpace) = (_node.Settings.Storage, store.Poll());
+        var storage = _node.Settings.Storage;
+        var diskSpace = store.Poll();
         var hasChanged = diskSpace.IsFull != replica.DiskSpace.IsFull;
         replica.DiskSpace = diskSpace;
         if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)

@@ -69,7 +69,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     public ReplicaActor(NodeContext node, Func<IOpenStore> openStore)
     {
-        (_node, _store) = (node, openStore());
+        _node = node;
+        _store = openStore();
         _store.LargeValues = node.LargeValues;
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(
@@ -228,7 +229,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 OnFlush();
             return;
         }
-        var (store, self, startTimestamp) = (_store, Self, Stopwatch.GetTimestamp());
+        var store = _store;
+        var self = Self;
+        var startTimestamp = Stopwatch.GetTimestamp();
         // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
         _ = sync.AsTask()
             .ContinueWith(

@@ -28,7 +28,8 @@ internal sealed class ReplicaReporter(
 
     public void UpdateKeyCounts()
     {
-        (counters.Records, counters.Keys) = (store.Count, store.Count - store.Pages.Records);
+        counters.Records = store.Count;
+        counters.Keys = store.Count - store.Pages.Records;
         (counters.UserKeys, counters.ExpiringUserKeys, _, _) = store.Totals;
     }
 
@@ -81,11 +82,9 @@ internal sealed class ReplicaReporter(
 
     private void ReportAntiEntropy(AntiEntropy antiEntropy)
     {
-        (counters.RecordsBehind, counters.RecordsRepaired, counters.DivergentKeys) = (
-            antiEntropy.MissingRecords,
-            antiEntropy.CopiedRecords,
-            antiEntropy.DivergenceCount
-        );
+        counters.RecordsBehind = antiEntropy.MissingRecords;
+        counters.RecordsRepaired = antiEntropy.CopiedRecords;
+        counters.DivergentKeys = antiEntropy.DivergenceCount;
         counters.DifferingShards = antiEntropy.DifferingShards;
         if (antiEntropy.DivergenceCount == _loggedDivergenceCount)
             return;

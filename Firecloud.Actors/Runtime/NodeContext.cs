@@ -134,7 +134,10 @@ internal sealed class NodeContext
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
     {
-        (Settings, Record, Boot, _shared) = (settings, record, boot, shared);
+        Settings = settings;
+        Record = record;
+        Boot = boot;
+        _shared = shared;
         var configuration = record.Configuration;
         _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch)
         {

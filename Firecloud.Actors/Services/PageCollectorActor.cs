@@ -93,7 +93,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 Start(_fullScan);
                 break;
             case MembershipViewChanged view:
-                (_responsive, _full) = (view.Usable - view.Suspected - view.WarmingUp, view.Full);
+                _responsive = view.Usable - view.Suspected - view.WarmingUp;
+                _full = view.Full;
                 break;
             case ConfigurationInstalled installed:
                 _configuration = installed.Record.Configuration;
@@ -118,10 +119,12 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             _postponedSinceMs = null;
         if (scan == _fullScan)
         {
-            (_idleUpTo, _hasPostponedSinceFullScan) = ([.. _highestSeen], false);
+            _idleUpTo = [.. _highestSeen];
+            _hasPostponedSinceFullScan = false;
             _deferred.Clear();
         }
-        (scan.IsRunning, scan.Next) = (true, node.Counters.GarbagePages >= scan.MinGarbage ? [] : null);
+        scan.IsRunning = true;
+        scan.Next = node.Counters.GarbagePages >= scan.MinGarbage ? [] : null;
         Continue(scan);
     }
 
@@ -135,7 +138,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             _ =>
             {
                 if (!hasBackup && _backupShard == shard)
-                    (_backupShard, _hasBackupEnded) = (null, true);
+                {
+                    _backupShard = null;
+                    _hasBackupEnded = true;
+                }
             }
         );
     }
@@ -146,7 +152,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private void Rest(Scan scan)
     {
         Delay(scan, TimeSpan.FromMilliseconds(scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest)), () => Start(scan));
-        (scan.IsRunning, scan.ReadKeys, scan.LastRetainedPages, scan.RetainedPages) = (false, 0, scan.RetainedPages, 0);
+        scan.IsRunning = false;
+        scan.ReadKeys = 0;
+        scan.LastRetainedPages = scan.RetainedPages;
+        scan.RetainedPages = 0;
     }
 
     private void Continue(Scan scan)
@@ -163,7 +172,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             return;
         }
         var isCollected = GetShardFilter();
-        (scan.IsReading, scan.Next) = (true, null);
+        scan.IsReading = true;
+        scan.Next = null;
         Query(
             priority: 0,
             isBulk: false,
@@ -180,7 +190,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // members. If that member's disk is full, it lacks the newest pages, so the preferred member with free space collects too.
     private Predicate<int> GetShardFilter()
     {
-        var (configuration, responsive, withSpace) = (_configuration, _responsive, _responsive - _full);
+        var configuration = _configuration;
+        var responsive = _responsive;
+        var withSpace = _responsive - _full;
         return shard =>
             configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing
             && (
@@ -205,7 +217,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         else if (_running.Add(found.Key))
         {
             var collector = new PageCollector(found.Key, _configuration.Shards, Rules.Protocol, found.ListedPages);
-            (scan.ListedPages, _excessPages) = (scan.ListedPages + found.ListedPages, _excessPages + found.ExcessPages);
+            scan.ListedPages += found.ListedPages;
+            _excessPages += found.ExcessPages;
             Advance(new Job(++_lastJobId, scan, found, collector, collector.Run().GetEnumerator()));
         }
     }
@@ -230,8 +243,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     private void End(Job job)
     {
-        var (scan, found) = (job.Scan, job.Found);
-        (scan.ListedPages, _excessPages) = (scan.ListedPages - found.ListedPages, _excessPages - found.ExcessPages);
+        var scan = job.Scan;
+        var found = job.Found;
+        scan.ListedPages -= found.ListedPages;
+        _excessPages -= found.ExcessPages;
         _running.Remove(found.Key);
         if (job.Collector.DeletedPages == 0 && found.Garbage >= _frequentScan.MinGarbage)
             _deferred.Add(found.Key);
@@ -242,8 +257,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     private void Postpone(int? backupShard = null)
     {
-        (_backupShard, _hasBackupEnded) = (backupShard, false);
-        (_postponedSinceMs, _hasPostponedSinceFullScan) = (_postponedSinceMs ?? node.Time.MonotonicMs(), true);
+        _backupShard = backupShard;
+        _hasBackupEnded = false;
+        _postponedSinceMs = _postponedSinceMs ?? node.Time.MonotonicMs();
+        _hasPostponedSinceFullScan = true;
     }
 
     private void Send(Job job, Phase phase)

@@ -33,7 +33,8 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
 
     public PubSubActor(NodeContext node)
     {
-        (_node, _startedMs) = (node, node.Time.MonotonicMs());
+        _node = node;
+        _startedMs = node.Time.MonotonicMs();
         _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, (user, messages, followsLoss) =>
             node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
@@ -191,7 +192,9 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
 
     private void OnBatch(CellExchange cell, PublishBatch batch, long now)
     {
-        var (node, id, sender) = (_node, batch.Id, FrameFastPath.For(Context.System).Wrap(Sender));
+        var node = _node;
+        var id = batch.Id;
+        var sender = FrameFastPath.For(Context.System).Wrap(Sender);
         var isHome = ReferenceEquals(cell, _router.Home);
         if (batch.ReceiverBoot != node.Boot || cell.Inbox.IsDelivering(batch))
             sender.Tell(Encode(new PublishRejection(node.Self, id, node.Boot, now - _startedMs)), Self);

@@ -71,7 +71,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
                     node.Counters.CleanupFallbacks++;
                 break;
             case PassEnded:
-                (_isRunning, _earliestRequestMs) = (false, node.Time.MonotonicMs() + TransactionContext.MaxSlotAgeMs);
+                _isRunning = false;
+                _earliestRequestMs = node.Time.MonotonicMs() + TransactionContext.MaxSlotAgeMs;
                 ScheduleNextPass();
                 break;
             case Status.Failure failure:
@@ -100,7 +101,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private async Task RunPassAsync()
     {
         RecordVersion[] idleUpTo = [.. _highestListed];
-        var (stale, options) = (0L, new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentSlots });
+        var stale = 0L;
+        var options = new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentSlots };
         await foreach (var _ in ListIdleAsync(idleUpTo).ConfigureAwait(false))
             stale++;
         node.Counters.StaleCommitSlots = stale;

@@ -109,7 +109,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private void Send(long now)
     {
         _hub.Flush(now);
-        var (lastResponse, frame) = (default(object), default(Frame));
+        object? lastResponse = null;
+        Frame? frame = null;
         foreach (var (replyTo, response) in _hub.Responses)
         {
             var watcher = replyTo.GetAddress<Watcher>();
@@ -119,7 +120,10 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 continue;
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(response, lastResponse))
-                (lastResponse, frame) = (response, _node.Encode(response));
+            {
+                lastResponse = response;
+                frame = _node.Encode(response);
+            }
             watcher.Actor.Tell(frame!, Self);
         }
         _hub.Responses.Clear();

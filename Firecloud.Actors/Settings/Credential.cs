@@ -11,7 +11,11 @@ internal sealed class Credential
     private readonly CancellationTokenSource _revocation = new();
     private volatile Principal _user;
 
-    public Credential(Principal user, PasswordHash? password) => (_user, Password) = (user with { Credential = this }, password);
+    public Credential(Principal user, PasswordHash? password)
+    {
+        _user = user with { Credential = this };
+        Password = password;
+    }
 
     /// <summary>Gets the hash of the password, or null for a login with a certificate or a client secret.</summary>
     public PasswordHash? Password { get; }

@@ -14,7 +14,8 @@ internal sealed record JoinSettings(Member Address, IReadOnlyList<Member> Seeds,
     /// <summary>Reads the settings from the <c>firecloud</c> section. Returns null if the node is not a spare.</summary>
     internal static JoinSettings? Read(ConfigReader reader)
     {
-        var (address, discovery) = (reader.ReadString("join.address"), reader.ReadString("join.discovery"));
+        var address = reader.ReadString("join.address");
+        var discovery = reader.ReadString("join.discovery");
         Member[] seeds = [.. reader.ReadStrings("join.seeds").Select(seed => Parse("join.seeds", seed))];
         var hasSeeds = seeds.Length > 0 || discovery.Length > 0;
         if (address.Length == 0)

@@ -15,7 +15,13 @@ internal sealed class ListenAddress
     private readonly string _key;
     private readonly string _host;
 
-    private ListenAddress(string key, string text, string host, int port) => (_key, Text, _host, Port) = (key, text, host, port);
+    private ListenAddress(string key, string text, string host, int port)
+    {
+        _key = key;
+        Text = text;
+        _host = host;
+        Port = port;
+    }
 
     /// <summary>Gets the address as it was written in the configuration.</summary>
     public string Text { get; }

@@ -15,7 +15,8 @@ internal sealed class NodeSettings
     private NodeSettings(Config config)
     {
         var reader = new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud");
-        (Join, Control) = (JoinSettings.Read(reader), new ControlSettings(reader));
+        Join = JoinSettings.Read(reader);
+        Control = new ControlSettings(reader);
         Configuration = Join is null ? ReadConfiguration(reader) : new Configuration([Join.Address], new Votes([1]), shards: 1);
         var members = Configuration.Members.Count;
         Self = Join is null ? reader.ReadInt("node", -1, Votes.MaxMembers - 1) : 0;

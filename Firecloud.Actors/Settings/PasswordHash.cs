@@ -19,7 +19,12 @@ internal sealed class PasswordHash
     private readonly byte[] _salt;
     private readonly byte[] _hash;
 
-    private PasswordHash(int iterations, byte[] salt, byte[] hash) => (_iterations, _salt, _hash) = (iterations, salt, hash);
+    private PasswordHash(int iterations, byte[] salt, byte[] hash)
+    {
+        _iterations = iterations;
+        _salt = salt;
+        _hash = hash;
+    }
 
     /// <summary>Gets the salt in Base64, which identifies the hash and is independent of the password.</summary>
     public string Salt => Convert.ToBase64String(_salt);

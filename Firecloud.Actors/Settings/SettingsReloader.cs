@@ -47,7 +47,9 @@ internal sealed class SettingsReloader : IDisposable
     /// <param name="time">The clock that schedules the polling.</param>
     public SettingsReloader(Config config, NodeSettings settings, ILoggingAdapter log, TimeProvider time)
     {
-        (_initial, _log, Security) = (settings, log, settings.Security);
+        _initial = settings;
+        _log = log;
+        Security = settings.Security;
         _source = _ => config;
         _startupValues = GetStartupValues(config);
         _files = new SortedSet<string>(GetNamedFiles(Security, config), StringComparer.Ordinal);
@@ -81,7 +83,8 @@ internal sealed class SettingsReloader : IDisposable
         {
             // Discard the recorded startup values. They include values that are not in the source (derived settings and a spare's
             // cell assignment), which would be reported as changed settings.
-            (_startupValues, _followsSource) = (null, true);
+            _startupValues = null;
+            _followsSource = true;
             Reload(source);
         }
     }
@@ -101,7 +104,8 @@ internal sealed class SettingsReloader : IDisposable
             {
                 Load(files);
                 var hasOtherFiles = !files.SetEquals(_files);
-                (_files, _error) = (files, null);
+                _files = files;
+                _error = null;
                 if (hasOtherFiles)
                     return Reload(); // The set of files has changed, so reload to include them in the digest.
                 _log.Info("F340 Loaded the credentials (users: {UserCount}).", Security.Users.Count);
@@ -236,7 +240,8 @@ internal sealed class SettingsReloader : IDisposable
                 "The address and the data directory of a running spare cannot change. Restart the spare."
             );
         var actions = _steps.ConvertAll(step => step(next.Security, config));
-        (Security, Reloaded) = (next.Security, config);
+        Security = next.Security;
+        Reloaded = config;
         actions.ForEach(apply => apply());
     }
 

@@ -45,7 +45,8 @@ internal sealed record Assignment(Placement Placement, int Slot)
         if (!map.IsOfSameCluster(Placement.Map))
             return false;
         var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
-        var (own, current) = (Configuration.Members[Slot], cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant);
+        var own = Configuration.Members[Slot];
+        var current = cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant;
         // The same address with a lower JoinedInEpoch means that the cell lost all its stores and was bootstrapped again. The
         // assignment remains valid in that case.
         var isBootstrappedAgain = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;

@@ -28,7 +28,10 @@ internal sealed class MapPoller
     /// <exception cref="ConfigurationException">The discovery method does not exist.</exception>
     public MapPoller(ActorSystem system, JoinSettings settings, NodeQueries queries, ILoggingAdapter log)
     {
-        (_system, _settings, _queries, _log) = (system, settings, queries, log);
+        _system = system;
+        _settings = settings;
+        _queries = queries;
+        _log = log;
         try
         {
             _discovery = settings.Discovery.Length == 0 ? null : Discovery.Get(system).LoadServiceDiscovery(settings.Discovery);

@@ -62,11 +62,14 @@ internal sealed class SpareNode : IAsyncDisposable
     )
     {
         _startProbes = startProbes;
-        (_config, _settings, _startServers) = (config, NodeSettings.From(config), startServers);
+        _config = config;
+        _settings = NodeSettings.From(config);
+        _startServers = startServers;
         _directory = new SpareDirectory(_settings.Storage);
         var assignment = _directory.DiscardIfForeign(_directory.Load(), _settings.Address);
         _system = AkkaOverUdp.CreateSystem("firecloud-spare", PollingConfig.WithFallback(config));
-        (_log, _queries) = (Logging.GetLogger(_system, "spare"), new NodeQueries(_system, NodeSystemName));
+        _log = Logging.GetLogger(_system, "spare");
+        _queries = new NodeQueries(_system, NodeSystemName);
         try
         {
             _poller = new MapPoller(_system, _settings.Join!, _queries, _log);

@@ -87,16 +87,15 @@ internal static class BackupFormat
 
     public static BackupHeader ReadHeader(ref ByteReader reader)
     {
-        var (id, startedAt, epoch, shards) = (
-            reader.ReadFixed64(),
-            ReadTimestamp(ref reader),
-            reader.ReadEpoch(),
-            reader.ReadInt32()
-        );
+        var id = reader.ReadFixed64();
+        var startedAt = ReadTimestamp(ref reader);
+        var epoch = reader.ReadEpoch();
+        var shards = reader.ReadInt32();
         var members = new (string, int)[reader.ReadCount(2)];
         for (var i = 0; i < members.Length; i++)
             members[i] = (reader.ReadString(), reader.ReadInt32());
-        var (header, missing) = (new BackupHeader(id, startedAt, epoch, shards, members), new List<int>());
+        var header = new BackupHeader(id, startedAt, epoch, shards, members);
+        var missing = new List<int>();
         while (!reader.AtEnd)
             missing.Add(reader.ReadInt32());
         return missing.Count == 0 ? header : header with { MissingShards = missing };

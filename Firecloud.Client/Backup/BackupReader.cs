@@ -70,7 +70,9 @@ internal sealed class BackupReader : IDisposable
     /// <exception cref="BackupFileException">The file is corrupt or truncated.</exception>
     public IEnumerable<BackupRecord> ReadRecords()
     {
-        var (records, bytes, chunks) = (0L, 0L, new ChunkValidator());
+        var records = 0L;
+        var bytes = 0L;
+        var chunks = new ChunkValidator();
         while (true)
         {
             var (kind, content) = ReadNextBlock();
@@ -135,7 +137,8 @@ internal sealed class BackupReader : IDisposable
     {
         var offset = _stream.Position;
         var blockHeader = Read(BackupFormat.BlockHeaderLength);
-        var (kind, length) = ((BlockKind)blockHeader[0], BinaryPrimitives.ReadInt32LittleEndian(blockHeader.AsSpan(1)));
+        var kind = (BlockKind)blockHeader[0];
+        var length = BinaryPrimitives.ReadInt32LittleEndian(blockHeader.AsSpan(1));
         if (length is < 0 or > BackupFormat.MaxBlockSize)
             throw CorruptionError(
                 $"The block at byte {offset} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlockSize}."

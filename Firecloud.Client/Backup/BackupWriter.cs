@@ -60,7 +60,9 @@ internal sealed class BackupWriter : IDisposable
     /// </summary>
     public async Task AddTreeAsync(byte[] key, IAsyncEnumerable<BackupRecord> chunks, Action<BackupRecord> onAdded)
     {
-        var (block, blockBytes, fileBytes) = (_records, _records.Length, _file.Stream.Position);
+        var block = _records;
+        var blockBytes = _records.Length;
+        var fileBytes = _file.Stream.Position;
         var totals = (Records, Bytes, _blockCount, _longest);
         try
         {

@@ -96,7 +96,9 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
             ?? throw new FirecloudRefusedException(RefusalReason.PermissionDenied, "The client has lost its admin rights.");
         await using var disposal = registration.ConfigureAwait(false);
         var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of([.. shards.Except(exported)]) };
-        var (trees, incomplete, replaced) = (new ChunkReader(client, stop), new HashSet<Key>(), new HashSet<Key>());
+        var trees = new ChunkReader(client, stop);
+        var incomplete = new HashSet<Key>();
+        var replaced = new HashSet<Key>();
         await foreach (var root in scan.ReadAsync(withValues: true, stop).Where(record => record.IsRoot).ConfigureAwait(false))
         {
             var key = new Key(root.Key);
@@ -173,14 +175,13 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                 obstacle = own.SuspensionReason;
                 if (command is { } next)
                 {
-                    var (nodes, request) = (
-                        ClusterView.GetNodes(client, own.Map.FindCell(cell)!),
-                        new CellRequest(next) { Cell = cell }
-                    );
+                    var nodes = ClusterView.GetNodes(client, own.Map.FindCell(cell)!);
+                    var request = new CellRequest(next) { Cell = cell };
                     var reply = await client
                         .Nodes.ExecuteCommandAsync(nodes[attempt % nodes.Length], request, RequestTimeout, stop)
                         .ConfigureAwait(false);
-                    (obstacle, command) = (reply.Message, reply.Done ? null : command);
+                    obstacle = reply.Message;
+                    command = reply.Done ? null : command;
                 }
             }
             catch (FirecloudException e)

@@ -87,7 +87,8 @@ internal sealed class Chunks(BackupRecord root, long total)
     {
         var chunk = root with { Value = _elements.WrittenSpan.ToArray(), Offset = _offset, Count = total };
         _elements.ResetWrittenCount();
-        (_offset, _count) = (_offset + _count, 0);
+        _offset += _count;
+        _count = 0;
         return chunk;
     }
 }

@@ -91,7 +91,8 @@ public static class FirecloudBackup
     {
         using var writer = new BackupWriter(target);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var (startedAt, shards) = (Now(client), cluster.Configuration.Shards);
+        var startedAt = Now(client);
+        var shards = cluster.Configuration.Shards;
         var missing = await BackupScope
             .FindMissingAsync(client, cluster.Configuration.Placement, allowsPartial, cancellationToken)
             .ConfigureAwait(false);
@@ -104,7 +105,9 @@ public static class FirecloudBackup
         if (cluster.ClusterId == 0)
             cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
-        var (elements, copiedElements, hasTrees) = (0.0, 0L, false);
+        var elements = 0.0;
+        var copiedElements = 0L;
+        var hasTrees = false;
         if (await scan.ReadAsync(OnRead).ConfigureAwait(false) is { } loss)
             return (null, loss);
         if (elements > 0)
@@ -221,7 +224,8 @@ public static class FirecloudBackup
         }
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckSizeLimits(summary, cluster);
-        var (savedEpoch, restored) = (Math.Max(summary.HighestEpoch, summary.Header.Epoch), 0L);
+        var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
+        var restored = 0L;
         if (!force)
         {
             using var reader = new BackupReader(file);
@@ -286,7 +290,9 @@ public static class FirecloudBackup
     )
     {
         // Count only the keys that never expire. Any other key may expire before the cluster's key count is checked below.
-        var (nonExpiringCount, position, bytes) = (0L, 0L, 0L);
+        var nonExpiringCount = 0L;
+        var position = 0L;
+        var bytes = 0L;
         using var reader = new BackupReader(summary.File);
         var step = new ProgressStep("restore", progress) { GetFraction = () => (double)bytes / summary.Bytes };
         var loader = new RecordLoader(client, step, cancellationToken);
@@ -314,7 +320,8 @@ public static class FirecloudBackup
             foreach (var record in reader.ReadRecords())
             {
                 nonExpiringCount += record.ExpiresAt == 0 ? record.KeyCount : 0;
-                (position, bytes) = (position + record.KeyCount, bytes + record.Size);
+                position += record.KeyCount;
+                bytes += record.Size;
                 if (position > restored || record.ExpiresAt != 0)
                     yield return record;
             }

@@ -240,9 +240,13 @@ public static class FirecloudLines
     {
         byte[]? key = null,
             value = null;
-        var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
-        var (kind, declaredKind) = (ValueKind.String, default(ValueKind?));
-        var (offset, count) = (0L, 0L);
+        var version = RecordVersion.None;
+        var expiresAt = 0L;
+        var leaseMs = 0L;
+        var kind = ValueKind.String;
+        ValueKind? declaredKind = null;
+        var offset = 0L;
+        var count = 0L;
         foreach (var property in line.EnumerateObject())
         {
             switch (property.Name)

@@ -51,6 +51,8 @@ internal sealed class LineReader(Stream input, int maxLineLength)
             return;
         var target = _end - _start > _buffer.Length / 2 ? new byte[_buffer.Length * 2] : _buffer;
         _buffer.AsSpan(_start, _end - _start).CopyTo(target);
-        (_buffer, _start, _end) = (target, 0, _end - _start);
+        _buffer = target;
+        _end -= _start;
+        _start = 0;
     }
 }

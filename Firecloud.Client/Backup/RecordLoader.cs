@@ -124,7 +124,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             .ToList();
         var sent = await client.RunAsync(puts, TimeSpan.FromMilliseconds(AttemptTimeoutMs), stop).ConfigureAwait(false);
         var results = new OperationResult[writes.Count];
-        for (var (i, next) = (0, 0); i < results.Length; i++)
+        var next = 0;
+        for (var i = 0; i < results.Length; i++)
             results[i] = commits[i] is { } commit ? await commit.ConfigureAwait(false) : sent[next++];
         return results;
     }
@@ -135,7 +136,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         await using var disposal = source.ConfigureAwait(false);
         while (await source.MoveNextAsync().ConfigureAwait(false))
         {
-            var (record, key) = (source.Current, new Key(source.Current.Key));
+            var record = source.Current;
+            var key = new Key(source.Current.Key);
             yield return (
                 key,
                 record.IsChunk ? await BuildAsync(key, source).ConfigureAwait(false) : Mark(record.ToPut(), record)
@@ -148,8 +150,10 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     private async Task<Operation> BuildAsync(Key key, IAsyncEnumerator<BackupRecord> source)
     {
         _cluster ??= await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
-        var (first, elementBytes) = (source.Current, 0L);
-        var (builder, restore) = (new TreeBuilder(_cluster.Limits), new TreeRestore(client.Transactions.Context, key));
+        var first = source.Current;
+        var elementBytes = 0L;
+        var builder = new TreeBuilder(_cluster.Limits);
+        var restore = new TreeRestore(client.Transactions.Context, key);
         BackupRegistration? registration = null;
         var put = first.ToPut();
         var pages = BuildPagesAsync().GetAsyncEnumerator(CancellationToken.None);
@@ -224,7 +228,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     // into one transaction, and throws otherwise.
     private async ValueTask<BackupRegistration?> TryRegisterAsync(Key key, long pageBytes)
     {
-        var (shard, maxBytes) = (key.Shard(_cluster!.Configuration.Shards), _cluster.Limits.MaxTreeWriteBytes);
+        var shard = key.Shard(_cluster!.Configuration.Shards);
+        var maxBytes = _cluster.Limits.MaxTreeWriteBytes;
         if (!_registrationsByShard.TryGetValue(shard, out var registration))
         {
             registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], stop).ConfigureAwait(false);

@@ -68,7 +68,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     // are skipped, because moving a shard to them never lowers its epoch.
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
-        var (reader, clock) = (new RangeScanReader(client), Stopwatch.StartNew());
+        var reader = new RangeScanReader(client);
+        var clock = Stopwatch.StartNew();
         while (await GetLowestEpochAsync().ConfigureAwait(false) is var lowest && lowest < epoch)
         {
             if (savedAt is null)

@@ -28,7 +28,9 @@ internal static class RestoreTarget
     )
     {
         using var file = saved.GetEnumerator();
-        var (restored, hasGap, sinceMissing) = (0L, false, 0);
+        var restored = 0L;
+        var hasGap = false;
+        var sinceMissing = 0;
         await foreach (var found in stored.ConfigureAwait(false))
         {
             if (found.Offset > 0 && !(file.MoveNext() && IsCopy(found, file.Current)))

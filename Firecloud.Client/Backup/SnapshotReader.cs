@@ -64,7 +64,9 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
 
     private async Task<string?> ReadAsync(ClusterSnapshot snapshot, Action<BackupRecord> add)
     {
-        var (sinceRenewal, count, total) = (Stopwatch.StartNew(), 0.0, Math.Max(1, snapshot.KeyCount));
+        var sinceRenewal = Stopwatch.StartNew();
+        var count = 0.0;
+        var total = Math.Max(1, snapshot.KeyCount);
         HighestEpoch = snapshot.HighestEpoch;
         List<(Key Key, Record Record)> page = [];
         foreach (var round in snapshot.Read((key, record) => page.Add((key, record))))

@@ -41,7 +41,8 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             targetKeys = new(),
             unsupported = new();
         using var builder = new KeySummary.Builder();
-        var (position, error) = (0, default(string));
+        var position = 0;
+        string? error = null;
         await ReadAsync(source, "check", progress, AddSource).ConfigureAwait(false);
         _selected = new BitArray(position);
         await ReadAsync(target, "compare", progress, AddTarget).ConfigureAwait(false);
@@ -86,7 +87,8 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <exception cref="FirecloudException">A key could not be read or written.</exception>
     public async Task WriteAsync(string stepName, bool deletesExtraKeys, IProgress<BulkProgress>? progress)
     {
-        var (bytes, isDeleting) = (0L, false);
+        var bytes = 0L;
+        var isDeleting = false;
         var step = new ProgressStep(stepName, progress)
         {
             Total = Count(KeyStatus.Missing) + Count(KeyStatus.Different),
@@ -118,7 +120,8 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             {
                 if (record.Version.Ballot.Epoch > _highestEpoch)
                     await target.RaiseEpochAsync(_highestEpoch = record.Version.Ballot.Epoch).ConfigureAwait(false);
-                (WrittenRecords, bytes) = (WrittenRecords + 1, bytes + record.Size);
+                WrittenRecords++;
+                bytes += record.Size;
                 yield return record;
             }
         }
@@ -148,14 +151,19 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         step.Complete();
     }
 
-    private void Measure(BackupRecord record) =>
-        (_highestEpoch, _totalBytes) = (Math.Max(_highestEpoch, record.Version.Ballot.Epoch), _totalBytes + record.Size);
+    private void Measure(BackupRecord record)
+    {
+        _highestEpoch = Math.Max(_highestEpoch, record.Version.Ballot.Epoch);
+        _totalBytes += record.Size;
+    }
 
     private void Merge(EntrySorter sourceKeys, EntrySorter targetKeys, long nowMs)
     {
         using IEnumerator<TreeEntry> left = sourceKeys.Read().GetEnumerator(),
             right = targetKeys.Read().GetEnumerator();
-        for (var (hasLeft, hasRight) = (left.MoveNext(), right.MoveNext()); hasLeft || hasRight; )
+        var hasLeft = left.MoveNext();
+        var hasRight = right.MoveNext();
+        while (hasLeft || hasRight)
         {
             stop.ThrowIfCancellationRequested();
             var order =

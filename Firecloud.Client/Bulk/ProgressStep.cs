@@ -36,7 +36,8 @@ internal sealed class ProgressStep(string name, IProgress<BulkProgress>? progres
     {
         lock (_lock)
         {
-            (Records, Bytes) = (Records + records, Bytes + bytes);
+            Records += records;
+            Bytes += bytes;
             if (progress is not null && Time.MonotonicMs() >= _nextReportMs)
                 Report(Math.Min(Total > 0 ? (double)Records / Total : GetFraction?.Invoke() ?? 0, MaxEstimatedFraction));
         }
@@ -52,7 +53,8 @@ internal sealed class ProgressStep(string name, IProgress<BulkProgress>? progres
     private void Report(double fraction)
     {
         var nowMs = Time.MonotonicMs();
-        (_nextReportMs, _fraction) = (nowMs + ReportIntervalMs, Math.Max(_fraction, fraction));
+        _nextReportMs = nowMs + ReportIntervalMs;
+        _fraction = Math.Max(_fraction, fraction);
         _recordRate.Update(nowMs, Records);
         _fractionRate.Update(nowMs, _fraction);
         progress?.Report(

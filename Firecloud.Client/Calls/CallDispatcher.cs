@@ -52,7 +52,10 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, GetConverter(o), timeout, flow, null)).ToArray();
         PendingRequest[] sent = [.. calls.Where(call => !call.IsCompleted)];
         foreach (var call in sent)
-            (call.IsInternal, call.IsUrgent) = (isInternal, isUrgent);
+        {
+            call.IsInternal = isInternal;
+            call.IsUrgent = isUrgent;
+        }
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else
@@ -119,7 +122,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     // The method is not async, so that no state machine is allocated for a call without a cancellation token.
     private Task<T> SubmitAsync<T>(TaskCall<T> call, CancellationToken cancellationToken)
     {
-        var (isInstrumented, activity) = ClientTelemetry.IsEnabled ? (true, ClientTelemetry.StartActivity(call)) : (false, null);
+        var isInstrumented = ClientTelemetry.IsEnabled;
+        var activity = isInstrumented ? ClientTelemetry.StartActivity(call) : null;
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);
         else if (!call.IsCompleted)

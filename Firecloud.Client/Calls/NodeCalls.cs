@@ -123,7 +123,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     )
     {
         var (address, membership) = await ResolveAsync(node, message, timeout, cancellationToken).ConfigureAwait(false);
-        var (system, codec) = (await connection.SystemTask.ConfigureAwait(false), Codec.AnyCluster);
+        var system = await connection.SystemTask.ConfigureAwait(false);
+        var codec = Codec.AnyCluster;
         List<Task<object?>> responses = [];
         if (ShouldForward(message, address, membership))
             Ask(membership.Nodes[0], ActorNames.Clients, new ForwardRequest(address, codec.Encode(message)));
@@ -167,7 +168,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         CancellationToken cancellationToken
     )
     {
-        var (address, reason) = (ClientSystem.ParseAddresses([node])[0], "");
+        var address = ClientSystem.ParseAddresses([node])[0];
+        var reason = "";
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         deadline.CancelAfter(timeout);
         try

@@ -81,9 +81,11 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
 
     private async Task<RangeResponse> CallAsync(RangeRequest request, CancellationToken cancellationToken)
     {
-        var (deadlineMs, attemptTimeoutMs) = (NowMs + request.TimeoutMs, FirstAttemptTimeoutMs);
+        var deadlineMs = NowMs + request.TimeoutMs;
+        var attemptTimeoutMs = FirstAttemptTimeoutMs;
         var hedgeDelayMs = Math.Min(request.IsBulk ? BulkHedgeDelayMs : HedgeDelayMs, request.TimeoutMs / 4);
-        var (call, pending) = (new MemberCall<string>(hedgeDelayMs, hedgeDelayMs), new List<Attempt>());
+        var call = new MemberCall<string>(hedgeDelayMs, hedgeDelayMs);
+        var pending = new List<Attempt>();
         try
         {
             while (true)

@@ -24,7 +24,10 @@ internal sealed class ReplyChannel : MinimalActorRef
     /// <param name="node">The member's own address, as host:port.</param>
     public ReplyChannel(ExtendedActorSystem system, string systemName, string node)
     {
-        (Node, Provider, Path, _fastPath) = (node, system.Provider, system.Provider.TempPath(), FrameFastPath.For(system));
+        Node = node;
+        Provider = system.Provider;
+        Path = system.Provider.TempPath();
+        _fastPath = FrameFastPath.For(system);
         _target = _fastPath.Wrap(RemoteActors.Resolve(system, systemName, node, $"user/{ActorNames.Node}/{ActorNames.Clients}"));
         Provider.RegisterTempActor(this, Path);
         _fastPath.Register(this);

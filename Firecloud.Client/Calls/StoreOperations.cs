@@ -19,23 +19,33 @@ internal sealed class StoreOperations
 
     public StoreOperations(IClusterConnection connection, FirecloudClientOptions options)
     {
-        (Connection, Timeout) = (connection, options.OperationTimeout);
+        Connection = connection;
+        Timeout = options.OperationTimeout;
         Log = new ClientLog(options.LoggerFactory)
         {
             HasCells = () => connection.Store.Cells is { Placement.HasOtherCells: true },
         };
         _calls = new CallDispatcher(connection, Log);
         Nodes = new NodeCalls(connection, options);
-        (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
+        Watches = new SharedWatches(Nodes);
+        Ranges = new RangeCalls(connection, options, Log);
         Transactions = new TransactionRunner(_calls, connection, () => Time);
         _trees = new TreeWrites(Transactions, connection, Timeout);
     }
 
     private StoreOperations(StoreOperations owner, TimeSpan timeout, Flow? flow)
     {
-        (Connection, _calls, Log, Nodes) = (owner.Connection, owner._calls, owner.Log, owner.Nodes);
-        (Watches, Ranges, Transactions, _trees) = (owner.Watches, owner.Ranges, owner.Transactions, owner._trees);
-        (Time, Timeout, Flow) = (owner.Time, timeout, flow);
+        Connection = owner.Connection;
+        _calls = owner._calls;
+        Log = owner.Log;
+        Nodes = owner.Nodes;
+        Watches = owner.Watches;
+        Ranges = owner.Ranges;
+        Transactions = owner.Transactions;
+        _trees = owner._trees;
+        Time = owner.Time;
+        Timeout = timeout;
+        Flow = flow;
     }
 
     public IClusterConnection Connection { get; }

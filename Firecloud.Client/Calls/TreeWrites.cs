@@ -78,7 +78,8 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         {
             stop.ThrowIfCancellationRequested();
             var write = new Write(call, _treeKeys) { Keys = { new(call.Key, MayWrite: true, NeedsValue: true) } };
-            (write.NeedsLock, write.Bytes) = (true, call.Operation.Value!.Length);
+            write.NeedsLock = true;
+            write.Bytes = call.Operation.Value!.Length;
             var pipeline = new WritePipeline(write, priority);
             lock (_queue)
                 Start(_queue.Add(pipeline));

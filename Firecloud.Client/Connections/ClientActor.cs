@@ -48,7 +48,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     public ClientActor(IReadOnlyList<Member> seeds, FirecloudClientOptions options, Action<Membership> publish)
     {
-        (_publish, _log) = (publish, new ClientLog(options.LoggerFactory));
+        _publish = publish;
+        _log = new ClientLog(options.LoggerFactory);
         _limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
         _remoteActors = new RemoteActors(Context.System, options.NodeSystemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         _seeds = new SeedNodes(Context.System, seeds, _log);
@@ -178,7 +179,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     // if the cluster was recreated with an incompatible configuration.
     private void VerifyCluster(Address sender, ConfigurationReply reply)
     {
-        var (node, home, previousId) = (ToMember(sender), _links?.Home, _seeds.ClusterId);
+        var node = ToMember(sender);
+        var home = _links?.Home;
+        var previousId = _seeds.ClusterId;
         if (_links is null ? !_seeds.Contains(sender) : !_links.IsHome(node) || _links.IsOfOtherCell(reply))
             return;
         _isMembershipStale = true;

@@ -40,7 +40,8 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
             return;
         var mayBeApplied = previousState == State.Sent && !Operation.IsRead;
         var reported = result.Kind == ResultKind.Refused && mayBeApplied ? Interrupted : result;
-        (Kind, Reason) = (reported.Kind, reported.Reason);
+        Kind = reported.Kind;
+        Reason = reported.Reason;
         SetResult(reported);
     }
 

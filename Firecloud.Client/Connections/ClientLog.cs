@@ -84,7 +84,8 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     {
         for (var i = 0; i < members.Count && _logger is not null; i++)
         {
-            var (node, isReachable) = (members[i].ToString(), reachable.Contains(i));
+            var node = members[i].ToString();
+            var isReachable = reachable.Contains(i);
             if (members[i] == Member.Vacant || _isReachable.GetValueOrDefault(node) == isReachable)
                 continue;
             _isReachable[node] = isReachable;

@@ -72,7 +72,8 @@ internal sealed class HedgedGets(Gateway gateway)
         public Hedge(ClientCall original, Gateway gateway)
             : base(original.Key, original.Operation, original.TimeoutMs)
         {
-            (_original, _gateway) = (original, gateway);
+            _original = original;
+            _gateway = gateway;
             // Exclude the target of the original get, so that the gateway selects a different member.
             MembersWithoutQuorum = [original.Target];
             TraceParent = original.TraceParent;

@@ -48,7 +48,11 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         ActorSystem? system = null
     )
     {
-        (Seeds, _options, _time, _ownsSystem, _membership) = (nodes, options, time, system is null, Membership.From(nodes));
+        Seeds = nodes;
+        _options = options;
+        _time = time;
+        _ownsSystem = system is null;
+        _membership = Membership.From(nodes);
         var config = system?.Settings.Config ?? ClientSystem.BuildConfig(options);
         _outage = new OutageTimer(nodes, options, ClientSystem.GetConnectRemedy(config, options.NodeSystemName), time);
         SystemTask = system is null ? Task.Run(() => CreateSystemAsync(config)) : Task.FromResult(StartActor(system));

@@ -25,7 +25,11 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
                     $"The entry has the type {Type}, so it has no string value. Use GetFields, GetMembers or ElementsAsync, "
                         + "or display it with ToString."
                 );
-        init => (StoredBytes, ValueKind) = (value, ValueKind.String);
+        init
+        {
+            StoredBytes = value;
+            ValueKind = ValueKind.String;
+        }
     }
 
     /// <summary>

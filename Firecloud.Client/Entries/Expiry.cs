@@ -15,7 +15,11 @@ public readonly record struct Expiry
     private readonly Kind _kind;
     private readonly long _ms; // A duration, or the time since the Unix epoch for an absolute expiration.
 
-    private Expiry(Kind kind, long ms = 0) => (_kind, _ms) = (kind, ms);
+    private Expiry(Kind kind, long ms = 0)
+    {
+        _kind = kind;
+        _ms = ms;
+    }
 
     private enum Kind
     {

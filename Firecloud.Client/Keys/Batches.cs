@@ -52,7 +52,8 @@ internal static class Batches
         CancellationToken cancellationToken
     )
     {
-        var (all, results) = (operations.Select(o => (Key: o.Key.Copy(), o.Operation)).ToList(), new List<OperationResult>());
+        var all = operations.Select(o => (Key: o.Key.Copy(), o.Operation)).ToList();
+        var results = new List<OperationResult>();
         store.ThrowIfClosed();
         cancellationToken.ThrowIfCancellationRequested();
         var batches = all.Chunk(MaxBatchSize)
@@ -71,10 +72,8 @@ internal static class Batches
             // A refusal promises that nothing was written, so a partially applied batch must not report one.
             if (batch[0].Operation.IsGet || results.TrueForAll(r => r.Kind == ResultKind.Refused))
                 throw cause;
-            var (done, unknown) = (
-                results.Count(r => r.Kind == ResultKind.Done),
-                results.Count(r => r.Kind == ResultKind.Unknown)
-            );
+            var done = results.Count(r => r.Kind == ResultKind.Done);
+            var unknown = results.Count(r => r.Kind == ResultKind.Unknown);
             throw new FirecloudOutcomeUnknownException(
                 $"{done} of {all.Count} writes were applied, {unknown} have an unknown outcome, and the others were not applied. "
                     + $"The first failure was at index {failed}: {cause.Message}",

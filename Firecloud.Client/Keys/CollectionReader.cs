@@ -79,7 +79,9 @@ internal sealed class CollectionReader(
     /// </summary>
     public async IAsyncEnumerable<ElementChunk> ReadChunksAsync()
     {
-        var (version, treeId, chunk) = (State.Version, Root?.Id, default(ElementChunk));
+        var version = State.Version;
+        var treeId = Root?.Id;
+        var chunk = default(ElementChunk);
         do
         {
             chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
@@ -98,7 +100,9 @@ internal sealed class CollectionReader(
         {
             if (Root is { Bytes: > MaxSnapshotBytes and var bytes })
                 throw Refuse(RefusalReason.InvalidRequest, $"has {bytes} bytes, but the limit is {MaxSnapshotBytes}. {Remedy}");
-            var (version, all, chunk) = (State.Version, new List<CollectionMember>(), default(ElementChunk));
+            var version = State.Version;
+            var all = new List<CollectionMember>();
+            var chunk = default(ElementChunk);
             do
             {
                 chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
@@ -112,7 +116,9 @@ internal sealed class CollectionReader(
 
     private async Task<T> ReadAsync<T>(long count, Func<Collection, long, T> read)
     {
-        var (startedAt, pages, absent) = (Stopwatch.GetTimestamp(), CreatePageSet(), new HashSet<Key>());
+        var startedAt = Stopwatch.GetTimestamp();
+        var pages = CreatePageSet();
+        var absent = new HashSet<Key>();
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
@@ -120,7 +126,8 @@ internal sealed class CollectionReader(
             var bytes = Math.Max(pages.Bytes, pages.SelectedBytes);
             if (bytes > MaxChunkBytes && count > 1)
             {
-                (count, pages) = (count / 2, CreatePageSet());
+                count /= 2;
+                pages = CreatePageSet();
                 continue;
             }
             Charge?.Invoke(bytes);
@@ -134,15 +141,21 @@ internal sealed class CollectionReader(
             if (remainingMs <= 0)
                 throw Refuse(RefusalReason.TimedOut, $"was not read within {store.Timeout.TotalMilliseconds:0} ms. Try again");
             if (failure is null)
+            {
                 await FetchAsync(pages, remainingMs).ConfigureAwait(false);
+            }
             else
-                (State, pages) = (await GetStateAsync(remainingMs).ConfigureAwait(false), CreatePageSet());
+            {
+                State = await GetStateAsync(remainingMs).ConfigureAwait(false);
+                pages = CreatePageSet();
+            }
         }
     }
 
     private (T? Result, CollectionRefusedException? Failure) TryRead<T>(PageSet pages, long count, Func<Collection, long, T> read)
     {
-        var (name, kind) = (new Key(key.Bytes), State.ValueKind);
+        var name = new Key(key.Bytes);
+        var kind = State.ValueKind;
         try
         {
             pages.BeginOperation(MaxWorkBytes);

@@ -70,7 +70,8 @@ internal static class CollectionReads
     {
         var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
         var elements = await reader.ReadAllAsync().ConfigureAwait(false);
-        var (entry, type) = (ResultConverter.ToEntry(reader.State), ValueKinds.ToType(reader.State.ValueKind));
+        var entry = ResultConverter.ToEntry(reader.State);
+        var type = ValueKinds.ToType(reader.State.ValueKind);
         if (entry is not { IsSummary: true })
             return entry;
         return type == ValueKind.List

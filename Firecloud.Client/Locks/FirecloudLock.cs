@@ -36,7 +36,11 @@ internal sealed class FirecloudLock : IFirecloudLock
     /// <param name="time">The provider of the monotonic clock that measures the lease.</param>
     internal FirecloudLock(StoreOperations store, LockKey key, RecordVersion version, long sentAt, TimeProvider time)
     {
-        (_store, _key, _time, FencingToken, Lost) = (store, key, time, version.ToToken(), _lost.Token);
+        _store = store;
+        _key = key;
+        _time = time;
+        FencingToken = version.ToToken();
+        Lost = _lost.Token;
         _expiryTimer = time.CreateTimer(_ => CheckExpiry(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         ExtendFrom(sentAt);
         _renewalTask = RenewAsync(sentAt);

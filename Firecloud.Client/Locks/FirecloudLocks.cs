@@ -33,8 +33,10 @@ internal static class FirecloudLocks
         store.ThrowIfClosed();
         if (name.Bytes is not { Length: > 0 })
             throw new ArgumentException(LockNames.EmptyNameError, nameof(name));
-        var (wait, key) = (options.Wait ?? defaultWait, LockKey.Create(name, options));
-        var (clock, lastSuccess) = (Stopwatch.StartNew(), TimeSpan.Zero);
+        var wait = options.Wait ?? defaultWait;
+        var key = LockKey.Create(name, options);
+        var clock = Stopwatch.StartNew();
+        var lastSuccess = TimeSpan.Zero;
         for (var delayMs = 10; ; delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs))
         {
             // Return an acquired lock even if the call was cancelled. Throwing would leak a lock that is renewed forever.

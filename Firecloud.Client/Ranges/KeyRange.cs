@@ -9,7 +9,11 @@ namespace Firecloud.Client;
 /// <example><code>var newestFirst = KeyRange.Prefix("event:") with { IsReverse = true };</code></example>
 public sealed record KeyRange
 {
-    private KeyRange(KeyInterval bounds) => (Bounds, Remaining) = (bounds, bounds);
+    private KeyRange(KeyInterval bounds)
+    {
+        Bounds = bounds;
+        Remaining = bounds;
+    }
 
     /// <summary>Gets the range that contains every key.</summary>
     public static KeyRange All { get; } = new(KeyInterval.All);

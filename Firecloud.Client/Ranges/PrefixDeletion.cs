@@ -59,7 +59,8 @@ internal static class PrefixDeletion
     )
     {
         var deleted = 0L;
-        var (remaining, refusal) = ((KeyInterval?)interval, default(OperationResult?));
+        var remaining = (KeyInterval?)interval;
+        OperationResult? refusal = null;
         // Do not retry a delete whose outcome is unknown. The original attempt could still be applied after the retry has
         // succeeded, and remove a key that the caller has since recreated.
         var writer = new BulkWriter(SendAsync, result => result is { Kind: ResultKind.Refused, Reason: RefusalCode.Busy }, step);
@@ -81,7 +82,8 @@ internal static class PrefixDeletion
         {
             await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
             {
-                (remaining, refusal) = (page.Refusal is null ? page.Remaining : remaining, page.Refusal);
+                remaining = page.Refusal is null ? page.Remaining : remaining;
+                refusal = page.Refusal;
                 foreach (var entry in page.Entries)
                     yield return (entry.Key, delete);
             }

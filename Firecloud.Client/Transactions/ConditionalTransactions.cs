@@ -55,7 +55,8 @@ internal static class ConditionalTransactions
         foreach (var operation in txn.ThenOperations.Concat(txn.ElseOperations))
             mayWrite[operation.Key] = mayWrite.GetValueOrDefault(operation.Key) || !operation.Operation.IsGet;
         var keys = mayWrite.ToDictionary(pair => pair.Key, pair => new TransactionKey(pair.Key, pair.Value));
-        var (succeeded, entries) = (false, new List<Entry?>());
+        var succeeded = false;
+        var entries = new List<Entry?>();
         using var call = new TransactionCall(store, cancellationToken);
         await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true)
             .ConfigureAwait(false);
@@ -63,10 +64,12 @@ internal static class ConditionalTransactions
 
         ValueTask Evaluate(Transaction transaction)
         {
-            (succeeded, entries) = (txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read)), []);
+            succeeded = txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read));
+            entries = [];
             foreach (var step in txn.GetBranch(succeeded))
             {
-                var (key, maxValueBytes) = (keys[step.Key], store.Transactions.Limits.MaxValueBytes);
+                var key = keys[step.Key];
+                var maxValueBytes = store.Transactions.Limits.MaxValueBytes;
                 var before = GetEntry(key, maxValueBytes);
                 if (key.Run(step.Operation, maxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
                 {

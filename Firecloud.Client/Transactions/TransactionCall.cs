@@ -47,7 +47,8 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         bool mayLock = true
     )
     {
-        (_kind, _failure) = (Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get, null);
+        _kind = Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get;
+        _failure = null;
         return ThrowIfFailed(
             await store
                 .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock)
@@ -72,7 +73,8 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
 
     public void Dispose()
     {
-        var (failure, duration) = (_failure, Stopwatch.GetElapsedTime(_startedAt));
+        var failure = _failure;
+        var duration = Stopwatch.GetElapsedTime(_startedAt);
         ClientTelemetry.Record(Name, _activity, duration, failure?.ErrorType);
         if (store.IsOpen)
             store.Transactions.Report(CompletedRequest.From(_kind, failure?.Result ?? new(ResultKind.Done), duration));

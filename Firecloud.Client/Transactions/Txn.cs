@@ -80,7 +80,11 @@ public sealed class TxnCondition
 {
     private readonly Func<OperationResult, bool> _holds;
 
-    private TxnCondition(Key key, Func<OperationResult, bool> holds) => (Key, _holds) = (key, holds);
+    private TxnCondition(Key key, Func<OperationResult, bool> holds)
+    {
+        Key = key;
+        _holds = holds;
+    }
 
     internal Key Key { get; }
 
@@ -136,7 +140,11 @@ public sealed class TxnCondition
 /// </summary>
 public sealed class TxnOperation
 {
-    private TxnOperation(StoreKey key, Operation operation) => (Key, Operation) = (key.CopyToKey(), operation);
+    private TxnOperation(StoreKey key, Operation operation)
+    {
+        Key = key.CopyToKey();
+        Operation = operation;
+    }
 
     internal Key Key { get; }
 

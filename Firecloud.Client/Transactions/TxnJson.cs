@@ -26,7 +26,9 @@ internal static class TxnJson
     public static Txn Parse(ReadOnlySpan<byte> json)
     {
         var reader = new Utf8JsonReader(json.StartsWith("\uFEFF"u8) ? json["\uFEFF"u8.Length..] : json);
-        var (txn, seen, path) = (new Txn(), new HashSet<string>(), "$");
+        var txn = new Txn();
+        var seen = new HashSet<string>();
+        var path = "$";
         try
         {
             reader.Read();

@@ -27,7 +27,10 @@ internal sealed class CellWatch : IDisposable
 
     public CellWatch(StoreOperations store, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
     {
-        (_store, Cell, _options, _reader) = (store, cell, options, new WatchReader(request));
+        _store = store;
+        Cell = cell;
+        _options = options;
+        _reader = new WatchReader(request);
         _nodes = new NodeFailover(store, cell, WatchReads.AttemptTimeout);
         _monitor = new StallMonitor(store, request, options.OnStall);
         _stop = CancellationTokenSource.CreateLinkedTokenSource(stop);
@@ -56,8 +59,11 @@ internal sealed class CellWatch : IDisposable
     /// </summary>
     public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
     {
-        var (request, read, nowMs) = (_request, _read, _store.Time.MonotonicMs());
-        (_request, _read) = (null, null);
+        var request = _request;
+        var read = _read;
+        var nowMs = _store.Time.MonotonicMs();
+        _request = null;
+        _read = null;
         List<WatchEvent> events = _heldBack is { } first ? [first] : [];
         _heldBack = null;
         if (request is not null)
@@ -86,7 +92,9 @@ internal sealed class CellWatch : IDisposable
     public void OnFullRead(WatchCoverage coverage)
     {
         Abandon(_read);
-        (_read, _heldBack, _token) = (null, null, null);
+        _read = null;
+        _heldBack = null;
+        _token = null;
         _batches.Clear();
         if (_reader.NextRequest.Token is { } token)
             coverage.SetToken(Cell, token);

@@ -67,7 +67,8 @@ internal static class FirecloudWatches
     )
     {
         request = request with { Filter = options.Scope?.GetWatchFilter(request.Prefix) ?? [] };
-        var (resumeAfter, monitor) = (WatchTokens.Parse(options.ResumeAfter), new StallMonitor(store, request, options.OnStall));
+        var resumeAfter = WatchTokens.Parse(options.ResumeAfter);
+        var monitor = new StallMonitor(store, request, options.OnStall);
         var seeds = new NodeFailover(store, cell: 0, WatchReads.AttemptTimeout);
         await monitor.WaitAsync(seeds.ConnectAsync(request, stop), () => seeds.LastError).ConfigureAwait(false);
         var coverage = new WatchCoverage(WatchedShards.GetKey(request), store.Nodes.Map, resumeAfter)

@@ -30,7 +30,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     {
         while (!await TryAsync(() => store.Connection.WaitUntilConnectedAsync(attemptTimeout, stop), stop).ConfigureAwait(false))
             await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
-        var (members, length) = (store.Nodes.Membership, LockNames.TrimPrefix(request.Prefix).Length);
+        var members = store.Nodes.Membership;
+        var length = LockNames.TrimPrefix(request.Prefix).Length;
         return members.Limits is { MaxKeyBytes: var max } && length > max
             ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
             : members;
@@ -72,7 +73,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         await TryAsync(SendAsync, stop).ConfigureAwait(false);
         if (response is WatchResponse expected)
         {
-            (_node, LastError) = (node, "");
+            _node = node;
+            LastError = "";
             if (!store.Nodes.HasOtherCells || store.Nodes.Contacts.Contains(node))
                 store.Nodes.PreferredNode = node;
             return expected;

@@ -95,7 +95,10 @@ internal static class CommandLine
         }
         // Default to the serve command if no command is given. Options of the root command, such as --version, are the exception.
         if (command == root && !root.Options.Any(o => options.Contains(o.Name)))
-            (command, path) = (serve, [serve.Name]);
+        {
+            command = serve;
+            path = [serve.Name];
+        }
         if (command != root && command.Action is null)
             throw new BadInputException($"'{GetFullName(command)}' requires a subcommand. {ListSubcommands(command)}");
         CheckOptionsApply(command, options);

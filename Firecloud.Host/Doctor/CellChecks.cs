@@ -80,7 +80,8 @@ internal static class CellChecks
 
     private static IEnumerable<Finding> FindControlPlaneRisks(CellOverview cluster)
     {
-        var (address, control) = (cluster.Reference.Address, cluster.ControlPlane);
+        var address = cluster.Reference.Address;
+        var control = cluster.ControlPlane;
         if (!cluster.IsBalanced && !cluster.IsMoving)
         {
             var shares = string.Join(", ", cluster.Cells.Select(c => $"cell {c.Id} ({c.Status.State}) has {c.Status.Shards}"));

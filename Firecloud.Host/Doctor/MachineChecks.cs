@@ -102,12 +102,14 @@ internal static class MachineChecks
         string address
     )
     {
-        var (findings, transport) = (new List<Finding>(), new UdpSettings(config));
+        var findings = new List<Finding>();
+        var transport = new UdpSettings(config);
         try
         {
             var host = (await HostNames.ResolveAsync(transport.Hostname))[0];
             transport.RequireSecretUnlessLoopback(host);
-            var (requestedBytes, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, transport.Port));
+            var requestedBytes = transport.ReceiveBufferBytes;
+            var endpoint = new IPEndPoint(host, transport.Port);
             using var socket = new UdpSocket(endpoint, requestedBytes, transport.SendBufferBytes);
             if (socket.ReceiveBufferBytes < requestedBytes)
             {

@@ -102,8 +102,14 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
 
     private JobResult Supervise()
     {
-        var (terminateAt, killAt, warnAt) = (Never, Never, Never);
-        var (forwarded, sentTerm, revoked, hadLeftovers, killed) = (false, false, false, false, false);
+        var terminateAt = Never;
+        var killAt = Never;
+        var warnAt = Never;
+        var forwarded = false;
+        var sentTerm = false;
+        var revoked = false;
+        var hadLeftovers = false;
+        var killed = false;
         for (; ; _wake.Wait(PollMs))
         {
             OfferTerminal();
@@ -177,17 +183,27 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
     {
         while (Libc.waitpid(-1, out var status, NoHangAndReportStops) is > 0 and var id)
         {
-            var (signal, detail) = (status & 0x7f, (status >> 8) & 0xff);
+            var signal = status & 0x7f;
+            var detail = (status >> 8) & 0xff;
             var isStopped = signal == 0x7f;
             if (!isStopped && id == _leaderId)
-                (_exitCode, _endedBySigint) = (signal == 0 ? detail : ExitCodes.SignalBase + signal, signal == Libc.SigInt);
+            {
+                _exitCode = signal == 0 ? detail : ExitCodes.SignalBase + signal;
+                _endedBySigint = signal == Libc.SigInt;
+            }
             else if (!isStopped)
+            {
                 _unrelatedProcessIds.Remove(id);
+            }
             else if (id == _leaderId && detail == Libc.SigTstp)
+            {
                 // Undo Ctrl-Z by resuming the job. A stopped job would remain the terminal's foreground group forever.
                 _ = Libc.kill(-_leaderId, Libc.SigCont);
+            }
             else if (id == _leaderId && detail is Libc.SigTtin or Libc.SigTtou)
+            {
                 _wantsTerminal = true;
+            }
         }
     }
 
@@ -196,7 +212,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         if (!_wantsTerminal || !(Terminal.IsForeground || Terminal.ForegroundGroup == _leaderId))
             return;
         Terminal.ForegroundGroup = _leaderId;
-        (_wantsTerminal, _hadTerminal) = (false, true);
+        _wantsTerminal = false;
+        _hadTerminal = true;
         // Resume the job. The kernel stops a background job that tries to use the terminal.
         _ = Libc.kill(-_leaderId, Libc.SigCont);
     }

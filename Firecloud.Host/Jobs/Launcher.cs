@@ -100,7 +100,9 @@ internal static class Launcher
 
     private static int Spawn(string path, string[] arguments, byte[][] environment, int[] defaultSignals, int? input)
     {
-        var (actions, attributes, signals) = (new long[OpaqueLength], new long[OpaqueLength], new long[OpaqueLength]);
+        var actions = new long[OpaqueLength];
+        var attributes = new long[OpaqueLength];
+        var signals = new long[OpaqueLength];
         foreach (var signal in AlwaysResetSignals.Concat(defaultSignals))
             signals[0] |= 1L << (signal - 1);
         _ = Libc.posix_spawnattr_init(attributes);

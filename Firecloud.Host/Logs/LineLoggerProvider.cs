@@ -25,15 +25,23 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
             .SetMinimumLevel(LogLevel.Trace) // Allow all levels here, because akka.loglevel does the filtering.
             // NodeHost already prints startup failures, so suppress the host's duplicate.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
-            .AddSimpleConsole(o => (o.SingleLine, o.ColorBehavior) = (true, LoggerColorBehavior.Disabled))
+            .AddSimpleConsole(o =>
+            {
+                o.SingleLine = true;
+                o.ColorBehavior = LoggerColorBehavior.Disabled;
+            })
             .AddSystemdConsole()
             .AddJsonConsole();
         logging.Services.Configure<SimpleConsoleFormatterOptions>(o =>
-            (o.UseUtcTimestamp, o.TimestampFormat) = (true, TimestampFormat)
-        );
+        {
+            o.UseUtcTimestamp = true;
+            o.TimestampFormat = TimestampFormat;
+        });
         logging.Services.Configure<JsonConsoleFormatterOptions>(o =>
-            (o.UseUtcTimestamp, o.TimestampFormat) = (true, TimestampFormat.Trim())
-        );
+        {
+            o.UseUtcTimestamp = true;
+            o.TimestampFormat = TimestampFormat.Trim();
+        });
         // Remove the built-in providers, but keep their formatters registered.
         logging.Services.RemoveAll<ILoggerProvider>();
         var name = format switch

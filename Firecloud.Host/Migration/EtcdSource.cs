@@ -101,7 +101,8 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 byte[] key = [.. prefix, .. _entry.Key ?? throw CreateError($"Entry {_keys + 1} has no key.")];
                 // Default to an empty value, because etcd omits the value field from the JSON when it is empty.
                 records.Add(new(new(key, _entry.Value ?? [], RecordVersion.None, 0), _entry.HasLease ? LeaseError : null));
-                (_entry, _keys) = (default, _keys + 1);
+                _entry = default;
+                _keys++;
                 break;
             case (3, "kvs", JsonTokenType.PropertyName):
                 _field = json.GetString();
@@ -113,7 +114,8 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
                 _entry.Key = json.GetBytesFromBase64();
                 break;
             case (3, "kvs", _) when _field == "value":
-                (_entry.Value, _hasValues) = (json.GetBytesFromBase64(), true);
+                _entry.Value = json.GetBytesFromBase64();
+                _hasValues = true;
                 break;
             case (3, "kvs", _) when _field == "lease":
                 _entry.HasLease = ReadNumber(ref json) != 0;

@@ -24,7 +24,8 @@ internal sealed class RedisKeys : ITransferTarget
             throw new BadInputException(
                 $"Database {other} has keys. Select each database to copy, as in --database 0 --database {other}=db{other}:."
             );
-        (_session, _limits) = (session, limits);
+        _session = session;
+        _limits = limits;
         _databases = selected is [] ? [new(0, [])] : [.. selected.OrderByDescending(database => database.Prefix.Length)];
     }
 

@@ -115,7 +115,9 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     // is known only after all elements have been read.
     private async Task<IEnumerable<SourceRecord>> ReadCollectionAsync(KeyInfo key, CollectionType type)
     {
-        var (chunks, count, isReturned) = (new Spool(), 0L, false);
+        var chunks = new Spool();
+        var count = 0L;
+        var isReturned = false;
         try
         {
             await foreach (var elements in ReadPagesAsync(key, type).Where(page => page.Length > 0))

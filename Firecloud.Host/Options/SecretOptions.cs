@@ -157,7 +157,8 @@ internal static class SecretOptions
     // The precedence is --secret-file, --config, FIRECLOUD_SECRET_FILE, and then the installed configuration.
     private static string[] GetClientSecrets(CommandResult command)
     {
-        var (file, defaults) = (command.GetValue(SecretFileOption), ConnectionDefaults.For(command));
+        var file = command.GetValue(SecretFileOption);
+        var defaults = ConnectionDefaults.For(command);
         if (command.GetValue(ConnectionDefaults.ConfigOption) is null || defaults is { Secrets: [], Error: null })
             file = GetFileOrDefault(file);
         return file is null ? defaults.Secrets : [$"file:{file}"];

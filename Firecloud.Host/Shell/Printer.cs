@@ -40,7 +40,8 @@ internal static partial class Printer
     /// <summary>Prints the whole value of a key. A large collection is streamed one chunk at a time.</summary>
     public static async Task<int> PrintValueAsync(CollectionReader reader, bool json, bool raw)
     {
-        var (entry, isFirst) = (ResultConverter.ToEntry(reader.State), true);
+        var entry = ResultConverter.ToEntry(reader.State);
+        var isFirst = true;
         if (entry is not { IsSummary: true })
             return PrintEntry(entry, json, raw);
         var type = ValueKinds.ToType(entry.ValueKind);
@@ -290,7 +291,8 @@ internal static partial class Printer
 
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
-        var (type, members) = ((ValueKind)replaceResult.PreviousType, replaceResult.PreviousMembers);
+        var type = (ValueKind)replaceResult.PreviousType;
+        var members = replaceResult.PreviousMembers;
         ReadOnlyMemory<byte>? previous =
             type == ValueKind.String ? replaceResult.PreviousValue?.Bytes.AsMemory() : default(Memory<byte>?);
         var old = CreateJsonField("old", previous);

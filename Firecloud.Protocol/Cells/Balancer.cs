@@ -29,7 +29,8 @@ internal static class Balancer
     /// </summary>
     public static BalancerPlan Plan(BalancerSurvey survey, BalancerHistory history)
     {
-        var (actions, notes) = (new List<BalancerAction>(), new List<string>());
+        var actions = new List<BalancerAction>();
+        var notes = new List<string>();
         PlanReplacements(survey, history, actions, notes);
         PlanMoves(survey, history, actions, notes);
         var mode = survey.Map.Balancer.Mode;
@@ -113,7 +114,8 @@ internal static class Balancer
         var largeEnough = spares.FindAll(spare => (spare.FreeDiskBytes ?? long.MaxValue) >= neededBytes);
         if (largeEnough.Count == 0)
             return (null, "no spare has free disk space for twice the cell's data. Start a spare with a larger disk.");
-        var (members, votes) = (cell.Configuration.Members, cell.Configuration.Votes);
+        var members = cell.Configuration.Members;
+        var votes = cell.Configuration.Votes;
         var others = cell.Members.Where(member => member != failed).ToArray();
         // If a single zone failure would cost the cell its quorum wherever the spare is located, accept a spare from any zone.
         var isAlreadyCritical = FindCriticalZone(spareZone: null) is not null;

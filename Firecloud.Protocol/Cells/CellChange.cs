@@ -44,7 +44,8 @@ internal static class CellChange
 
     private static PlannedChange Resume(ConfigurationRecord record, CellRequest request, Rules rules)
     {
-        var (own, restores) = (record.Configuration.Placement, request.Command == CellCommand.StartRestore);
+        var own = record.Configuration.Placement;
+        var restores = request.Command == CellCommand.StartRestore;
         if (request.Cell != own.Cell)
             return Refuse($"This node is a member of cell {own.Cell}. Send the command to a member of cell {request.Cell}.");
         if (!own.IsSuspended)
@@ -94,7 +95,8 @@ internal static class CellChange
 
     private static (ClusterMap?, string) Move(int own, ClusterMap map, CellRequest request, uint epoch)
     {
-        var (target, shards) = (request.Cell, request.Shards);
+        var target = request.Cell;
+        var shards = request.Shards;
         if (map.FindCell(target) is not { State: not CellState.Removed } cell)
             return (null, DescribeUnknown(map, target));
         if (target == own || cell.State != CellState.Active)

@@ -69,6 +69,7 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
         View.OnResponseReceived(member);
         Verified = isVerified ? Verified.With(member) : Verified.Without(member);
         _voting = canVote ? _voting.With(member) : _voting.Without(member);
-        (_faults[member], _faulty) = (fault, fault is null ? _faulty.Without(member) : _faulty.With(member));
+        _faults[member] = fault;
+        _faulty = fault is null ? _faulty.Without(member) : _faulty.With(member);
     }
 }

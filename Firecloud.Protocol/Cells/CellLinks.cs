@@ -54,7 +54,9 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void LinkHome(Func<Member, bool> isOfCluster, long nowMs)
     {
-        (_isOfHomeCluster, _nowMs, _nextHeartbeatMs) = (isOfCluster, nowMs, nowMs + HeartbeatIntervalMs);
+        _isOfHomeCluster = isOfCluster;
+        _nowMs = nowMs;
+        _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
         AdoptHome(gateway.Router.Home.Configuration);
     }
 

@@ -12,7 +12,8 @@ internal static class CellResumption
     /// </summary>
     public static ConfigurationRecord Advance(ConfigurationRecord record, Rules rules)
     {
-        var (placement, epoch) = (record.Configuration.Placement, record.Configuration.Epoch);
+        var placement = record.Configuration.Placement;
+        var epoch = record.Configuration.Epoch;
         return placement switch
         {
             { Status: PlacementStatus.Empty, Incarnation: 0 } => Activate(record, placement.Map, incarnation: 1, epoch + 1),

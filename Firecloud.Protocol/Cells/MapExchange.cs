@@ -78,7 +78,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     public void OnReachabilityChanged(int cell)
     {
         if (_peers.TryGetValue(cell, out var peer))
-            (peer.NextSendMs, peer.IsAwaitingResponse) = (long.MinValue, true);
+        {
+            peer.NextSendMs = long.MinValue;
+            peer.IsAwaitingResponse = true;
+        }
     }
 
     /// <summary>Merges the cluster map received from another cell into the local cell's configuration record.</summary>
@@ -86,7 +89,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     /// <param name="respond">A callback that sends the response. It is not invoked if the merge fails.</param>
     public void OnUpdate(MapUpdate update, Action<MapUpdate> respond)
     {
-        var (own, sender) = (Placement, update.Sender);
+        var own = Placement;
+        var sender = update.Sender;
         if (Merge(own, sender) is not { } merged)
             return;
         if (update.IsResponse && _peers.TryGetValue(sender.Cell, out var peer))
@@ -109,7 +113,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     // first map that lists one of its members.
     private static ClusterMap? Merge(Placement own, Placement sender)
     {
-        var (map, claimed) = (sender.Map, sender.Map.FindCell(sender.Cell)!.Configuration);
+        var map = sender.Map;
+        var claimed = sender.Map.FindCell(sender.Cell)!.Configuration;
         // Ignore the sender if the local map lists entirely different members for its cell number and epoch. This can happen if
         // cell 0, which assigns the numbers, lost its state and assigned the same number twice.
         var known = own.Map.FindCell(sender.Cell)?.Configuration;
@@ -226,7 +231,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         public void OnConfirmed(MapUpdate response)
         {
             Confirmed = Confirmed?.Merge(response.Sender.Map) ?? response.Sender.Map;
-            (IsAwaitingResponse, _hasNewResponse) = (false, true);
+            IsAwaitingResponse = false;
+            _hasNewResponse = true;
             if (response.Nonce == Nonce)
                 ConfirmedNonce = Nonce;
         }
@@ -235,13 +241,21 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         {
             if (ReferenceEquals(own, _own) && nonce == Nonce && !_hasNewResponse)
                 return;
-            var (isChanged, wasUpToDate) = (_own is null || !_own.Includes(own) || nonce != Nonce, IsUpToDate);
-            (_own, Nonce, _hasNewResponse) = (own, nonce, false);
+            var isChanged = _own is null || !_own.Includes(own) || nonce != Nonce;
+            var wasUpToDate = IsUpToDate;
+            _own = own;
+            Nonce = nonce;
+            _hasNewResponse = false;
             IsUpToDate = Confirmed is not null && ConfirmedNonce == nonce && Confirmed.Includes(own) && own.Includes(Confirmed);
             if (IsUpToDate && !IsAwaitingResponse)
+            {
                 NextSendMs = nowMs + RefreshIntervalMs;
+            }
             else if (isChanged || wasUpToDate)
-                (ChangedMs, NextSendMs) = (nowMs, nowMs);
+            {
+                ChangedMs = nowMs;
+                NextSendMs = nowMs;
+            }
         }
     }
 }

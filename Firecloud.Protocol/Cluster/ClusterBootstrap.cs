@@ -74,14 +74,22 @@ internal sealed class ClusterBootstrap
         Func<CrashVector> getCrashVector
     )
     {
-        (_self, _storeId, _replacesLostStore) = (self, identity.Id, identity.ReplacesLostStore);
-        (_emptyStoreReason, _fingerprint, _votes, _newClusterId) = (emptyStoreReason, fingerprint, votes, newClusterId);
+        _self = self;
+        _storeId = identity.Id;
+        _replacesLostStore = identity.ReplacesLostStore;
+        _emptyStoreReason = emptyStoreReason;
+        _fingerprint = fingerprint;
+        _votes = votes;
+        _newClusterId = newClusterId;
         _memberCount = votes.Members;
         _freshness = new StoreFreshnessCheck(self, identity.Id, _memberCount, getSyncedBatch, getCrashVector);
-        (_storeIds, _isEmpty) = (new ulong[_memberCount], new bool[_memberCount]);
+        _storeIds = new ulong[_memberCount];
+        _isEmpty = new bool[_memberCount];
         if (identity.IsComplete)
         {
-            (ClusterId, InitialStoreIds, State) = (identity.ClusterId, identity.InitialStoreIds, NodeState.VerifyingStore);
+            ClusterId = identity.ClusterId;
+            InitialStoreIds = identity.InitialStoreIds;
+            State = NodeState.VerifyingStore;
             TryStartVoting();
         }
         else if (_memberCount == 1)
@@ -108,7 +116,9 @@ internal sealed class ClusterBootstrap
         else if (previous is { State: NodeState.Recovering, StaleStoreReason: null } && State == NodeState.Waiting)
         {
             // The replica continues its recovery, and may complete it before the first heartbeat response of this epoch.
-            (State, ClusterId, InitialStoreIds) = (NodeState.Recovering, previous.ClusterId, previous.InitialStoreIds);
+            State = NodeState.Recovering;
+            ClusterId = previous.ClusterId;
+            InitialStoreIds = previous.InitialStoreIds;
             _progress = previous._progress;
         }
     }
@@ -190,7 +200,11 @@ internal sealed class ClusterBootstrap
 
     /// <summary>Stops the node from voting because its store has failed.</summary>
     /// <param name="reason">A human-readable description of the failure.</param>
-    public void OnStoreFailed(string reason) => (State, _failure) = (NodeState.StoreFailed, reason);
+    public void OnStoreFailed(string reason)
+    {
+        State = NodeState.StoreFailed;
+        _failure = reason;
+    }
 
     /// <summary>
     /// Bootstraps a cluster at an operator's request, without waiting for unreachable members. The operator must make sure that
@@ -358,7 +372,10 @@ internal sealed class ClusterBootstrap
         {
             _staleStoreReason ??= $"The store is a stale copy: {reason}";
             if (State != NodeState.Waiting)
-                (State, StaleStoreReason) = (NodeState.Recovering, _staleStoreReason);
+            {
+                State = NodeState.Recovering;
+                StaleStoreReason = _staleStoreReason;
+            }
             return;
         }
         _freshness.OnDuplicateProcessDetected();

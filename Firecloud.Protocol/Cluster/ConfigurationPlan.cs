@@ -97,7 +97,8 @@ internal static class ConfigurationPlan
         out bool requiresReReplication
     )
     {
-        var (best, maxQuorums) = ((ConfigurationRecord?)null, -1);
+        ConfigurationRecord? best = null;
+        var maxQuorums = -1;
         requiresReReplication = false;
         for (var i = 0; i < current.Votes.Length; i++)
         {
@@ -116,7 +117,10 @@ internal static class ConfigurationPlan
             }
             var quorums = next.Configuration.Votes.CountQuorums(activeMembers);
             if (quorums > maxQuorums)
-                (best, maxQuorums) = (next, quorums);
+            {
+                best = next;
+                maxQuorums = quorums;
+            }
         }
         requiresReReplication &= best is null;
         return best;

@@ -116,7 +116,11 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     private static int GetSize(IngestedRecord item) =>
         item.Key.Length + (item.Record.Value?.Length ?? 0) + (item.Record.Previous?.Length ?? 0);
 
-    private void OnProgress() => (_progressMs, _retryAtMs) = (_nowMs, _nowMs + _minRetryIntervalMs);
+    private void OnProgress()
+    {
+        _progressMs = _nowMs;
+        _retryAtMs = _nowMs + _minRetryIntervalMs;
+    }
 
     private void AdvanceWindow()
     {
@@ -145,7 +149,8 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
 
         public void Add(IngestAck ack, Rules rules)
         {
-            (_acks[ack.From], Responded) = (ack, Responded.With(ack.From));
+            _acks[ack.From] = ack;
+            Responded = Responded.With(ack.From);
             var tally = new Tally();
             foreach (var other in _acks)
             {

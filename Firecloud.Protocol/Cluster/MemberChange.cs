@@ -130,7 +130,8 @@ internal static class MemberChange
 
     private static string? ApplyCommand(MemberSlots slots, MemberRequest request)
     {
-        var (slot, joining) = (slots.IndexOf(request.Member), ParseAddress(request.Address));
+        var slot = slots.IndexOf(request.Member);
+        var joining = ParseAddress(request.Address);
         if (request.Command != MembershipCommand.Add && slot < 0)
             return $"{request.Member} is not a member. The members are {string.Join(", ", slots.Members.Where(m => m != Member.Vacant))}.";
         if (request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move)
@@ -156,7 +157,8 @@ internal static class MemberChange
                     slots.AssignTieBreakerVote();
                 return null;
             case MembershipCommand.Remove:
-                (slots.Members[slot], slots.Votes[slot]) = (Member.Vacant, 0);
+                slots.Members[slot] = Member.Vacant;
+                slots.Votes[slot] = 0;
                 if (hasDefaultVotes)
                     slots.AssignTieBreakerVote();
                 return null;
@@ -166,9 +168,14 @@ internal static class MemberChange
                 if (master == slot)
                     return $"{request.Member} is already the master.";
                 if (master < 0)
+                {
                     slots.Votes[slot] = maxVotes + 1;
+                }
                 else
-                    (slots.Votes[master], slots.Votes[slot]) = (slots.Votes[slot], maxVotes);
+                {
+                    slots.Votes[master] = slots.Votes[slot];
+                    slots.Votes[slot] = maxVotes;
+                }
                 return null;
         }
     }
@@ -298,7 +305,8 @@ internal static class MemberChange
                 Members.Add(member);
                 Votes.Add(0);
             }
-            (Members[vacantSlot], Votes[vacantSlot]) = (member, votes);
+            Members[vacantSlot] = member;
+            Votes[vacantSlot] = votes;
             return true;
         }
     }

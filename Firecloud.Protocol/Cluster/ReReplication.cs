@@ -35,7 +35,8 @@ internal sealed class ReReplication
     public ReReplication(ConfigurationRecord record, int self, StreamLimits limits, Random random, Rules rules)
     {
         var configuration = record.Configuration;
-        (_placement, _rules) = (configuration.Placement, rules);
+        _placement = configuration.Placement;
+        _rules = rules;
         _stream = new RecordStream(configuration, self, PageReader.Reconfigurator, limits, random, rules)
         {
             SkippedShards = ShardSet.Of([.. Enumerable.Range(0, configuration.Shards).Where(shard => !IsCopied(shard))]),
@@ -108,7 +109,8 @@ internal sealed class ReReplication
 
     private void Copy(StreamRun run)
     {
-        var (locations, ingested) = (_placement.Map.Shards, new List<IngestedRecord>());
+        var locations = _placement.Map.Shards;
+        var ingested = new List<IngestedRecord>();
         foreach (var (key, record, isDecided) in run.Records)
         {
             var shard = key.Shard(locations.Count);

@@ -74,7 +74,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
         if (_linksDown.Contains(member))
             return false;
         _oldestPendingRequestMs[member] = NoPendingRequest;
-        (_linksUp, _responding) = (_linksUp.With(member), _responding.With(member));
+        _linksUp = _linksUp.With(member);
+        _responding = _responding.With(member);
         return true;
     }
 
@@ -88,7 +89,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     public void OnTick(long nowMs, int intervalMs, int multiplier)
     {
         var lateMs = Math.Max(0, nowMs - (_nextTickMs ?? nowMs));
-        (_nextTickMs, _multiplier) = (nowMs + intervalMs, multiplier);
+        _nextTickMs = nowMs + intervalMs;
+        _multiplier = multiplier;
         foreach (ref var sentMs in _oldestPendingRequestMs.AsSpan())
         {
             if (sentMs != NoPendingRequest)

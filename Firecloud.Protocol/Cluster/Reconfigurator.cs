@@ -107,7 +107,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// <param name="activeMembers">The reachable voting members, including the local node.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)
     {
-        (_nowMs, _activeMembers) = (nowMs, activeMembers);
+        _nowMs = nowMs;
+        _activeMembers = activeMembers;
         if (!IsPreferredMember)
             return;
         if (_reReplication is not null)
@@ -207,7 +208,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
 
     private void PollConfiguration()
     {
-        (_isRequestInFlight, _lastPollMs) = (true, _nowMs);
+        _isRequestInFlight = true;
+        _lastPollMs = _nowMs;
         ReadConfiguration(
             (newest, version) =>
             {
@@ -260,8 +262,10 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         _isRequestInFlight = true;
         // Keep the finished re-replication in case this compare-and-set fails, because it stays valid for the whole epoch.
         CommitRecord(newest, version, next, _ =>
-            (_isRequestInFlight, _reReplication) = (false, exporting is null ? null : _reReplication)
-        );
+        {
+            _isRequestInFlight = false;
+            _reReplication = exporting is null ? null : _reReplication;
+        });
     }
 
     private void CollectRequests(ReReplication reReplication)

@@ -44,7 +44,10 @@ internal sealed class StoreFreshnessCheck(
                 _watermarks[i] = previous._watermarks[i];
         }
         if (previous._storeId == _storeId)
-            (_batchAtStart, _isDuplicateProcessDetected) = (previous._batchAtStart, previous._isDuplicateProcessDetected);
+        {
+            _batchAtStart = previous._batchAtStart;
+            _isDuplicateProcessDetected = previous._isDuplicateProcessDetected;
+        }
     }
 
     /// <summary>Returns the ID and the last known synced batch number of every member's store, for use in a heartbeat.</summary>
@@ -64,7 +67,8 @@ internal sealed class StoreFreshnessCheck(
     {
         for (var i = 0; i < Math.Min(heartbeat.StoreWatermarks.Count, _watermarks.Length); i++)
         {
-            var (known, reported) = (_watermarks[i], heartbeat.StoreWatermarks[i]);
+            var known = _watermarks[i];
+            var reported = heartbeat.StoreWatermarks[i];
             if (i == self || reported.StoreId == 0)
                 continue;
             if (known.StoreId == reported.StoreId ? reported.Batch > known.Batch : known.StoreId == 0 || i == heartbeat.From)
@@ -88,7 +92,8 @@ internal sealed class StoreFreshnessCheck(
     /// </remarks>
     public string? GetStaleStoreReason(HeartbeatResponse response, bool isVoting)
     {
-        var (synced, incarnation) = (GetReportedBatch(isVoting), getCrashVector()[self]);
+        var synced = GetReportedBatch(isVoting);
+        var incarnation = getCrashVector()[self];
         if (response.Incarnation > incarnation)
             return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
         if (response.NewestBatch == StoreWatermark.UsedConcurrently)

@@ -37,7 +37,8 @@ internal sealed class StreamMonitor
     {
         if (double.IsNaN(progress))
         {
-            (_rate, Status) = (null, null);
+            _rate = null;
+            Status = null;
             return;
         }
         (_rate ??= new RateEstimator()).Update(nowMs, progress);

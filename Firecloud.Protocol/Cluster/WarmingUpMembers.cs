@@ -25,7 +25,8 @@ internal sealed class WarmingUpMembers
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public MemberSet Update(MemberSet usable, MemberSet suspected, Votes votes, long nowMs)
     {
-        var (arrived, warmedUp) = (usable - _available, MemberSet.Empty);
+        var arrived = usable - _available;
+        var warmedUp = MemberSet.Empty;
         for (var i = 0; i < _availableSinceMs.Length; i++)
         {
             if (arrived.Contains(i))

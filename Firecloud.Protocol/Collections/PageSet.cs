@@ -52,8 +52,12 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     /// <param name="maxWorkBytes">The size of the visited nodes or selected elements at which the operation stops.</param>
     public void BeginOperation(long maxWorkBytes = long.MaxValue)
     {
-        (_hasMissed, _maxWorkBytes, _startBytes) = (false, maxWorkBytes, ProcessedBytes);
-        (_scannedBytes, _selectedCount, SelectedBytes) = (0, 0, 0);
+        _hasMissed = false;
+        _maxWorkBytes = maxWorkBytes;
+        _startBytes = ProcessedBytes;
+        _scannedBytes = 0;
+        _selectedCount = 0;
+        SelectedBytes = 0;
     }
 
     /// <summary>Returns the keys of the next batch of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>

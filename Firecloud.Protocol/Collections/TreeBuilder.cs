@@ -36,7 +36,8 @@ internal sealed class TreeBuilder(SizeLimits limits)
         }
         _leaf.WriteBytes(entry.Key);
         _leaf.WriteBytes(entry.Value);
-        (_lastKey, _leafCount) = (entry.Key, _leafCount + 1);
+        _lastKey = entry.Key;
+        _leafCount++;
     }
 
     /// <summary>Completes the current index, which must have an entry.</summary>
@@ -98,7 +99,8 @@ internal sealed class TreeBuilder(SizeLimits limits)
         var page = new TreePage(++_lastPageId, node.Encode());
         Pages.Enqueue(page);
         Bytes += page.Value.Length;
-        var (height, bytes) = (node.Height, separator.Count + TreeChild.OverheadBytes);
+        var height = node.Height;
+        var bytes = separator.Count + TreeChild.OverheadBytes;
         if (height == _levels.Count)
             _levels.Add(([], 0));
         if (_levels[height].Children.Count >= 2 && _levels[height].Bytes + bytes > limits.PageBytes)

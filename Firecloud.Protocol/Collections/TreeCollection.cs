@@ -104,7 +104,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     {
         var length = maxLength == 0 ? Count : Math.Min(maxLength, Count);
         // Read in growing steps to keep the total work linear, because fetching a missing page restarts the search.
-        for (var (done, step) = (0L, CountElementsIn(pages.Limits.PageBytes)); done < length; step = Math.Max(step, done / 2))
+        var step = CountElementsIn(pages.Limits.PageBytes);
+        for (var done = 0L; done < length; step = Math.Max(step, done / 2))
         {
             var count = Math.Min(step, length - done);
             var position = fromEnd ? Count - done - count : done;
@@ -167,7 +168,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
                 $"would remove {count} elements, but the limit is {maxCount}",
                 "Remove at most 1,000 elements at a time."
             );
-        var (index, skipped) = (_indexes.Length - 1, query.GetRange(end - start).First);
+        var index = _indexes.Length - 1;
+        var skipped = query.GetRange(end - start).First;
         var first = query.Order == CollectionOrder.Descending ? end - skipped - count : start + skipped;
         // Rebuild the tree from the remaining elements. Keep its ID, so that iterations in progress can continue.
         var empty = new TreeCollection(key, type, new TreeRoot(_reader.TreeId, Clear()._indexes), pages);
@@ -218,7 +220,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     private void ValidateSizes(List<TreeChange> changes)
     {
-        var (totalBytes, maxBytes) = (0L, pages.Limits.MaxValueBytes);
+        var totalBytes = 0L;
+        var maxBytes = pages.Limits.MaxValueBytes;
         foreach (var (_, _, entry) in changes)
         {
             var bytes =
@@ -275,7 +278,9 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     private CollectionMember[] GetRange(int index, long start, long end)
     {
         pages.CountSelection(key, end - start);
-        var (runs, members, count) = (GetRuns(index, start, end), new CollectionMember[end - start], 0);
+        var runs = GetRuns(index, start, end);
+        var members = new CollectionMember[end - start];
+        var count = 0;
         foreach (var run in runs)
         {
             for (var remaining = run; remaining.Count > 0; )

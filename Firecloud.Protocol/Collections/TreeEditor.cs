@@ -55,14 +55,19 @@ internal readonly struct TreeEditor(TreeReader reader)
         var capacity = leaf.Size;
         foreach (ref readonly var change in changes)
             capacity += change.Entry.Key.Count + change.Entry.Value.Count + (2 * MaxLengthPrefixBytes);
-        var (writer, remaining, position, count) = (new ByteWriter(0, 0, capacity), leaf.Entries, start, leaf.Count);
+        var writer = new ByteWriter(0, 0, capacity);
+        var remaining = leaf.Entries;
+        var position = start;
+        var count = leaf.Count;
         foreach (ref readonly var change in changes)
         {
             var rest = TreeEntry.Skip(remaining, change.Position - position);
             writer.WriteRaw(remaining[..^rest.Count]);
             position = Math.Max(position, change.Position);
             var removedCount = Math.Max(0, Math.Min(change.End, start + leaf.Count) - position);
-            (remaining, position, count) = (TreeEntry.Skip(rest, removedCount), position + removedCount, count - removedCount);
+            remaining = TreeEntry.Skip(rest, removedCount);
+            position += removedCount;
+            count -= removedCount;
             if (change.RemovedCount > 0)
                 continue;
             writer.WriteBytes(change.Entry.Key);
@@ -98,10 +103,12 @@ internal readonly struct TreeEditor(TreeReader reader)
 
     private List<TreeChild> EditChildren(ReadOnlySpan<TreeChild> children, long start, ReadOnlySpan<TreeChange> changes)
     {
-        var (output, copiedCount) = (new List<TreeChild>(children.Length + 1), 0);
+        var output = new List<TreeChild>(children.Length + 1);
+        var copiedCount = 0;
         for (var i = 0; i < children.Length && !changes.IsEmpty; start += children[i++].Count)
         {
-            var (end, count) = (start + children[i].Count, 0);
+            var end = start + children[i].Count;
+            var count = 0;
             while (count < changes.Length && (i == children.Length - 1 || Precedes(changes[count], end, children[i + 1])))
                 count++;
             if (count == 0)
@@ -119,7 +126,8 @@ internal readonly struct TreeEditor(TreeReader reader)
     private void MergeSmallNodes(List<TreeChild> children)
     {
         var span = CollectionsMarshal.AsSpan(children);
-        var (last, minBytes) = (0, PageBytes / 4);
+        var last = 0;
+        var minBytes = PageBytes / 4;
         for (var i = 1; i < span.Length; i++)
         {
             if ((IsSmall(span[last]) || IsSmall(span[i])) && Merge(span[last], span[i]) is { } merged)
@@ -158,18 +166,23 @@ internal readonly struct TreeEditor(TreeReader reader)
     {
         while (entries.Count > PageBytes && count > 1)
         {
-            var (remaining, targetBytes, takenCount) = (entries, GetTargetBytes(entries.Count), 0);
+            var remaining = entries;
+            var targetBytes = GetTargetBytes(entries.Count);
+            var takenCount = 0;
             var next = TreeEntry.Read(ref remaining);
             TreeEntry last;
             int bytes;
             do
             {
-                (last, bytes, takenCount) = (next, entries.Count - remaining.Count, takenCount + 1);
+                last = next;
+                bytes = entries.Count - remaining.Count;
+                takenCount++;
                 next = TreeEntry.Read(ref remaining);
             } while (bytes < targetBytes && entries.Count - remaining.Count <= PageBytes);
             output.Add(new TreeChild(separator, new TreeNode(entries[..bytes].ToArray(), takenCount)));
             separator = next.Key[..Math.Min(next.Key.Count, next.Key.AsSpan().CommonPrefixLength(last.Key) + 1)].ToArray();
-            (entries, count) = (entries[bytes..], count - takenCount);
+            entries = entries[bytes..];
+            count -= takenCount;
         }
         if (count > 0)
             output.Add(new TreeChild(separator, new TreeNode(entries.Offset == 0 ? entries : entries.ToArray(), count)));
@@ -184,13 +197,16 @@ internal readonly struct TreeEditor(TreeReader reader)
             remainingBytes += child.Separator.Count + TreeChild.OverheadBytes;
         while (!children.IsEmpty)
         {
-            var (count, bytes, targetBytes) = (0, 0, GetTargetBytes(remainingBytes));
+            var count = 0;
+            var bytes = 0;
+            var targetBytes = GetTargetBytes(remainingBytes);
             while (count < children.Length && (count < 2 || count == children.Length - 1 || bytes < targetBytes))
                 bytes += children[count++].Separator.Count + TreeChild.OverheadBytes;
             children[0] = children[0] with { Separator = default };
             output.Add(new TreeChild(separator, CheckSize(new TreeNode(children[..count].ToArray()))));
             children = children[count..];
-            (separator, remainingBytes) = (children.IsEmpty ? default : children[0].Separator, remainingBytes - bytes);
+            separator = children.IsEmpty ? default : children[0].Separator;
+            remainingBytes -= bytes;
         }
     }
 

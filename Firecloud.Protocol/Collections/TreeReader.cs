@@ -45,7 +45,8 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
         foreach (ref readonly var child in (node?.Children).AsSpan())
         {
             GetRuns(child, start, end, runs);
-            (start, end) = (start - child.Count, end - child.Count);
+            start -= child.Count;
+            end -= child.Count;
         }
     }
 }

@@ -34,15 +34,20 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
 
     private void Descend(ReadOnlySpan<byte> key)
     {
-        var (node, position) = (reader.Load(_current = tree), 0L);
+        var node = reader.Load(_current = tree);
+        var position = 0L;
         _endKey = null;
         while (node is { Height: > 0, Children: var children })
         {
-            var (low, high) = (0, children.Length - 1);
+            var low = 0;
+            var high = children.Length - 1;
             while (low < high)
             {
                 var middle = (low + high + 1) / 2;
-                (low, high) = Compare(key, children[middle].Separator) >= 0 ? (middle, high) : (low, middle - 1);
+                if (Compare(key, children[middle].Separator) >= 0)
+                    low = middle;
+                else
+                    high = middle - 1;
             }
             for (var i = 0; i < low; i++)
                 position += children[i].Count;
@@ -50,6 +55,7 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
                 _endKey = children[low + 1].Separator;
             node = reader.Load(_current = children[low]);
         }
-        (_remaining, _position) = (node?.Entries ?? default, position);
+        _remaining = node?.Entries ?? default;
+        _position = position;
     }
 }

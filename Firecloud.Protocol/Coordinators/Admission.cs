@@ -37,11 +37,13 @@ internal sealed class Admission(Proposer proposer)
     /// <param name="origin">The request to check.</param>
     public void Submit(RemoteRequest origin)
     {
-        var (request, gateway) = (origin.Request, origin.Gateway);
+        var request = origin.Request;
+        var gateway = origin.Gateway;
         if (!TryAdmit(origin))
             return;
         var owner = GetOwner(request);
-        var (ballot, seen) = (owner.Ballot, owner.HighestSeen);
+        var ballot = owner.Ballot;
+        var seen = owner.HighestSeen;
         origin.IsForwardable = CanForward(request);
         proposer.Submit(request, origin);
         if (gateway.From.IsTrusted)
@@ -61,7 +63,8 @@ internal sealed class Admission(Proposer proposer)
 
     private bool TryAdmit(RemoteRequest origin)
     {
-        var (request, gateway) = (origin.Request, origin.Gateway);
+        var request = origin.Request;
+        var gateway = origin.Gateway;
         if (request.ValidationError is { } error)
         {
             Refuse(origin, error, request.IsDenied ? ReplyStatus.Denied : ReplyStatus.Invalid);
@@ -161,7 +164,8 @@ internal sealed class Admission(Proposer proposer)
     // no quorum has promised the higher one, so the request is rejected as invalid.
     private void VerifyBallot(RemoteRequest origin, ShardOwner owner, Ballot requestedBallot)
     {
-        var (request, gateway) = (origin.Request, origin.Gateway);
+        var request = origin.Request;
+        var gateway = origin.Gateway;
         if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.Shard, owner.HighestSeen, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so

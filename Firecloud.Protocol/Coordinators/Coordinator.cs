@@ -102,7 +102,10 @@ internal sealed class Coordinator
     )
     {
         _rules = rules ?? Rules.Protocol;
-        (_configuration, _self, _boot, _limits) = (configuration, self, boot, limits);
+        _configuration = configuration;
+        _self = self;
+        _boot = boot;
+        _limits = limits;
         Proposer = new Proposer(configuration, self, boot, limits.Proposer, _rules);
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
@@ -160,7 +163,8 @@ internal sealed class Coordinator
         Proposer.StepDownAll();
         _admission.CompleteVerifications();
         Proposer = Proposer.CreateForNextEpoch(configuration);
-        (_context, _admission) = (Proposer.Context, new Admission(Proposer));
+        _context = Proposer.Context;
+        _admission = new Admission(Proposer);
         Gateway.Adopt(configuration);
         if (configuration.Placement.HasOtherCells)
             _epochGraceEndMs = _context.NowMs + _limits.Gateway.QuorumGraceMs;

@@ -243,7 +243,8 @@ internal sealed class Proposer
     // assigns the shard to another cell.
     private Reply NotServed(Request request, int shard)
     {
-        var (placement, moved) = (Configuration.Placement, NotExecuted(request, shard, ReplyStatus.Moved));
+        var placement = Configuration.Placement;
+        var moved = NotExecuted(request, shard, ReplyStatus.Moved);
         var isElsewhere = placement.Map.IsComplete && placement.Map.Shards[shard].Cell != placement.Cell;
         var reason = placement.SuspensionReason
             ?? (request.Operation.IsRestore ? $"Cell {placement.Cell} is not being restored." : null);
@@ -345,7 +346,8 @@ internal sealed class Proposer
     // the target cell writes it to its own quorum before using it.
     private void OnPullRead(RecordCall call)
     {
-        var (votes, pull) = (Configuration.Votes, call.ReadOperation);
+        var votes = Configuration.Votes;
+        var pull = call.ReadOperation;
         var newest = call.GetNewest(votes, Rules);
         var value = CellCodec.EncodePulled(newest.Record, call.PurgeWatermark(votes, Rules));
         call.IsDone = true;
@@ -356,7 +358,8 @@ internal sealed class Proposer
     private void OnRead(RecordCall call)
     {
         var stored = call.GetNewest(Configuration.Votes, Rules);
-        var (newest, isKnown) = (stored.Record, Rules.Reads.IncludesValue(stored));
+        var newest = stored.Record;
+        var isKnown = Rules.Reads.IncludesValue(stored);
         var owner = GetOwner(call.Shard);
         if (owner.IsOwner && Rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
             owner.ObserveBallot(newest.Version.Ballot);

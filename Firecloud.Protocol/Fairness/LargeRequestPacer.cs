@@ -40,15 +40,23 @@ internal sealed class LargeRequestPacer
     public void OnStarted(Flow flow, int bytes)
     {
         if (bytes >= MinBytes)
-            (_inFlight, _startedMs) = (_inFlight + 1, NowMs);
+        {
+            _inFlight++;
+            _startedMs = NowMs;
+        }
         else if (flow != Flow.Internal && flow != Flow.Watches)
+        {
             _local.Add(flow.PrincipalId, NowMs + ActiveForMs);
+        }
     }
 
     public void OnEnded(int bytes)
     {
         if (bytes >= MinBytes)
-            (_inFlight, _resumeMs) = (_inFlight - 1, NowMs + Math.Min(NowMs - _startedMs, MaxPauseMs));
+        {
+            _inFlight--;
+            _resumeMs = NowMs + Math.Min(NowMs - _startedMs, MaxPauseMs);
+        }
     }
 
     /// <summary>Returns the IDs of the principals to report to the other members now, or null if no report is due.</summary>

@@ -42,7 +42,8 @@ internal sealed class LargeValueSizes
     {
         if (bytes < MinBytes && previousBytes < MinBytes)
             return;
-        var (slots, hash) = (LazyInitializer.EnsureInitialized(ref _slots, () => new long[SlotCount]), key.GetHashCode());
+        var slots = LazyInitializer.EnsureInitialized(ref _slots, () => new long[SlotCount]);
+        var hash = key.GetHashCode();
         Volatile.Write(ref slots[hash & (SlotCount - 1)], bytes < MinBytes ? 0 : (long)hash << 32 | (uint)bytes);
     }
 }

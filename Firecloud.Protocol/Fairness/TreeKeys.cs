@@ -20,7 +20,8 @@ internal sealed class TreeKeys
         var isTree = ValueKinds.IsTree(kind);
         if (isTree == Contains(key))
             return;
-        var (hashes, hash) = (LazyInitializer.EnsureInitialized(ref _hashes, () => new int[SlotCount]), key.GetHashCode());
+        var hashes = LazyInitializer.EnsureInitialized(ref _hashes, () => new int[SlotCount]);
+        var hash = key.GetHashCode();
         hashes[hash & (SlotCount - 1)] = isTree ? hash : 0;
     }
 }

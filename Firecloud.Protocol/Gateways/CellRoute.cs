@@ -50,7 +50,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     /// <returns>The member slots that now hold a different member. Their queued requests have been discarded.</returns>
     public MemberSet Adopt(Configuration next, long nowMs)
     {
-        var (previous, changed) = (Configuration.Members, MemberSet.Empty);
+        var previous = Configuration.Members;
+        var changed = MemberSet.Empty;
         Configuration = next;
         Shards.ForgetOwnersAndBallots();
         // No quorum exists until enough members have installed the new configuration. Restart the grace period, so that requests
@@ -65,7 +66,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
             Outbox[i].Clear();
             changed = changed.With(i);
         }
-        (Reachable, Responsive) = (Reachable - changed, Responsive - changed);
+        Reachable -= changed;
+        Responsive -= changed;
         return changed;
     }
 
@@ -74,7 +76,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         if (Configuration.Votes.IsQuorum(Reachable) && !Configuration.Votes.IsQuorum(members))
             QuorumLostMs = nowMs;
         var responsive = members - suspected.Without(self);
-        (Reachable, Responsive) = (members, responsive.IsEmpty ? members : responsive);
+        Reachable = members;
+        Responsive = responsive.IsEmpty ? members : responsive;
         foreach (var window in _windows)
             window.Clear();
     }
@@ -114,9 +117,14 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     public void OnReply(int from, Reply reply, long nowMs)
     {
         if (reply.Status == ReplyStatus.Done)
-            (LastDoneMs, _refusals) = (nowMs, null);
+        {
+            LastDoneMs = nowMs;
+            _refusals = null;
+        }
         else if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.NotReady or ReplyStatus.Suspended)
+        {
             _refusals = (_refusals?.FirstMs ?? nowMs, nowMs);
+        }
         Shards.OnReply(from, reply);
         _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
     }

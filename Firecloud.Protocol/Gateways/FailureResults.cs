@@ -54,7 +54,8 @@ internal static class FailureResults
 
     public static OperationResult NoQuorum(PendingRequest pending, CellRouter router, int from, int votes, int requiredVotes)
     {
-        var (cell, coordinator) = (router.DescribeCell("in", pending.Route), pending.Route.GetMemberName(from));
+        var cell = router.DescribeCell("in", pending.Route);
+        var coordinator = pending.Route.GetMemberName(from);
         var message = $"No quorum{cell}: {coordinator} can reach only {votes} of the {requiredVotes} required votes.";
         return Create(pending, RefusalCode.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }

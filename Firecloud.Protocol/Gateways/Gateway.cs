@@ -303,8 +303,11 @@ internal sealed class Gateway
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
         if (pending.Fences is { } write)
         {
-            (pending.Id, pending.Attempt, pending.Floor) = (write.Id, write.Attempt + 1, write.Floor);
-            (pending.FirstAttemptBallot, pending.MayBeReordered) = (write.FirstAttemptBallot, true);
+            pending.Id = write.Id;
+            pending.Attempt = write.Attempt + 1;
+            pending.Floor = write.Floor;
+            pending.FirstAttemptBallot = write.FirstAttemptBallot;
+            pending.MayBeReordered = true;
         }
         if (_pending.TryAdd(pending.Id, pending))
         {
@@ -360,13 +363,19 @@ internal sealed class Gateway
     {
         var route = Router.Select(pending);
         if (route != pending.Route)
-            (pending.Route, pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = (route, [], 0, RequestMode.Any);
+        {
+            pending.Route = route;
+            pending.MembersWithoutQuorum = [];
+            pending.Hops = 0;
+            pending.Mode = RequestMode.Any;
+        }
         Send(pending, route.ChooseCoordinator(pending));
     }
 
     private void Send(PendingRequest pending, int to)
     {
-        var (route, isClient) = (pending.Route, _home.Self < 0);
+        var route = pending.Route;
+        var isClient = _home.Self < 0;
         if (to < 0)
         {
             OnNoCoordinatorAvailable(pending);
@@ -444,7 +453,8 @@ internal sealed class Gateway
     private void OnNoQuorum(PendingRequest pending, int from, int votes)
     {
         pending.MembersWithoutQuorum = pending.MembersWithoutQuorum.With(from);
-        var (route, quorum) = (pending.Route, pending.Route.Configuration.Votes.Quorum);
+        var route = pending.Route;
+        var quorum = pending.Route.Configuration.Votes.Quorum;
         pending.IsQuorumSuspected |= votes >= quorum;
         var canReachQuorum = route.Self >= 0 && route.Configuration.Votes.IsQuorum(route.Reachable);
         var isRemoteFailure = canReachQuorum && from != route.Self;
@@ -478,7 +488,8 @@ internal sealed class Gateway
             OnNoQuorum(pending, route.Self, route.Configuration.Votes.CountVotes(route.Reachable));
             return;
         }
-        (pending.Target, pending.RetryAtMs) = (-1, _nowMs + _limits.BackoffMs);
+        pending.Target = -1;
+        pending.RetryAtMs = _nowMs + _limits.BackoffMs;
         if (!Router.HasSeveralCells)
             return;
         if (!pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)

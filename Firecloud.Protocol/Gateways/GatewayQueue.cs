@@ -48,7 +48,8 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     {
         request.Window = window;
         // Even when the gateway is full, accept requests for cells and principals with a small share of it, up to a hard limit.
-        var (scheduler, fullReason) = (window.Scheduler, GetFullReason(HasSmallShare(window) ? 2 : 1));
+        var scheduler = window.Scheduler;
+        var fullReason = GetFullReason(HasSmallShare(window) ? 2 : 1);
         var mayTryStart = fullReason is null || scheduler.WaitingCount > 0;
         var canStart = mayTryStart && scheduler.TryStart(request);
         if (!canStart && fullReason is not null && !MayExceedLimits(request))
@@ -153,9 +154,12 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
 
     private void AddToTotals(PendingRequest request, int sign)
     {
-        var (window, bytes) = (request.Window, sign * request.Operation.SizeInBytes);
-        (Count, _bytes) = (Count + sign, _bytes + bytes);
-        (window.Count, window.Bytes) = (window.Count + sign, window.Bytes + bytes);
+        var window = request.Window;
+        var bytes = sign * request.Operation.SizeInBytes;
+        Count += sign;
+        _bytes += bytes;
+        window.Count += sign;
+        window.Bytes += bytes;
     }
 
     private bool HasSmallShare(CellWindow window) =>

@@ -77,7 +77,11 @@ internal sealed class BatchWindow(int maxInFlight)
     private void RecordResponseTime(long responseMs, long nowMs)
     {
         if (nowMs >= _periodEndMs)
-            (_minResponseMs, _periodMinMs, _periodEndMs) = (_periodMinMs, long.MaxValue, nowMs + PeriodMs);
+        {
+            _minResponseMs = _periodMinMs;
+            _periodMinMs = long.MaxValue;
+            _periodEndMs = nowMs + PeriodMs;
+        }
         _periodMinMs = Math.Min(_periodMinMs, responseMs);
         _minResponseMs = Math.Min(_minResponseMs, responseMs);
         _acknowledgedSentMs = null;

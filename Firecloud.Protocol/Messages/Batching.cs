@@ -34,7 +34,8 @@ internal static class Batching
     {
         for (var from = 0; from < responses.Count; )
         {
-            var (to, count) = (from, 0);
+            var to = from;
+            var count = 0;
             for (; to < responses.Count && responses[to].Boot == responses[from].Boot; to++)
                 count += responses[to].Items.Count;
             if (to - from == 1)
@@ -63,7 +64,8 @@ internal static class Batching
 
     public static IReadOnlyList<T>[] Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
     {
-        var (start, sum) = (0, 0);
+        var start = 0;
+        var sum = 0;
         List<IReadOnlyList<T>>? fullParts = null;
         for (var i = 0; i < items.Count; i++)
         {
@@ -71,7 +73,8 @@ internal static class Batching
             if (i > start && sum + next > maxBytes)
             {
                 (fullParts ??= []).Add(Slice(start, i));
-                (start, sum) = (i, 0);
+                start = i;
+                sum = 0;
             }
             sum += next;
         }

@@ -57,7 +57,8 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
     /// <summary>Begins to wait for the acknowledgements of a set of members.</summary>
     public void Start(MemberSet awaited, long nowMs)
     {
-        (_awaited, PublishedMs) = (awaited, nowMs);
+        _awaited = awaited;
+        PublishedMs = nowMs;
         CompleteIfDone();
     }
 

@@ -59,7 +59,8 @@ internal sealed class PublishInbox(MessageDelivery deliver)
             part.Bytes.CopyTo(payload, part.Offset);
             if (part.IsLast)
                 return payload;
-            (_partial, _filled) = (payload, part.Offset + part.Bytes.Length);
+            _partial = payload;
+            _filled = part.Offset + part.Bytes.Length;
             return null;
         }
     }

@@ -72,7 +72,8 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     public void SetView(MemberSet reachable, MemberSet suspected, long nowMs)
     {
         var lost = _responsive - (reachable - suspected);
-        (_reachable, _responsive) = (reachable, reachable - suspected);
+        _reachable = reachable;
+        _responsive = reachable - suspected;
         foreach (var stream in _streams.Where(s => lost.Contains(s.Key)).SelectMany(s => s.Value.Values))
             stream.StopAwaiting();
         OnTick(nowMs);

@@ -73,7 +73,8 @@ internal sealed class PublishStream(int member)
             var message = next.Source.Messages[next.Index];
             if ((remainingBytes -= message.Size - _offset) < 0 && parts.Count > 0)
                 break;
-            var (payload, length) = (message.Payload, Math.Min(maxBytes, message.Payload.Length - _offset));
+            var payload = message.Payload;
+            var length = Math.Min(maxBytes, message.Payload.Length - _offset);
             var bytes = length == payload.Length ? payload : payload[_offset..(_offset + length)];
             parts.Add(new MessagePart(message.Channel, payload.Length, _offset, bytes));
             _sent.Add(next);
@@ -83,7 +84,8 @@ internal sealed class PublishStream(int member)
             RemoveFirstUnsent();
         }
         _batch = new PublishBatch(from, id, _receiverBoot, parts) { FollowsLoss = HasUnreportedLoss };
-        (_transmissions, _droppedBeforeBatch) = (0, Dropped);
+        _transmissions = 0;
+        _droppedBeforeBatch = Dropped;
     }
 
     /// <summary>Returns the batch if it must be sent or retransmitted now, and null otherwise.</summary>
@@ -118,7 +120,8 @@ internal sealed class PublishStream(int member)
             if (_batch.Parts[i].IsLast && _sent[i].Index == _sent[i].Source.Messages.Count - 1)
                 _sent[i].Source.StopAwaiting(member);
         }
-        (IsOverdue, _reportedDropped) = (false, Math.Max(_reportedDropped, _droppedBeforeBatch));
+        IsOverdue = false;
+        _reportedDropped = Math.Max(_reportedDropped, _droppedBeforeBatch);
         EndBatch();
     }
 
@@ -130,7 +133,8 @@ internal sealed class PublishStream(int member)
     {
         if (rejection.Id != _batch?.Id)
             return;
-        (_silentSinceMs, IsOverdue) = (nowMs, false);
+        _silentSinceMs = nowMs;
+        IsOverdue = false;
         if (rejection.Boot == _receiverBoot)
             return;
         // Drop a batch that the member may have delivered before its restart, so that no message is delivered twice.
@@ -141,7 +145,8 @@ internal sealed class PublishStream(int member)
         // Do not report the loss of messages from before the member started, because its subscribers cannot have missed them.
         if (_lastDroppedMs < startedMs)
             _reportedDropped = Dropped;
-        (_receiverBoot, _transmissions) = (rejection.Boot, 0);
+        _receiverBoot = rejection.Boot;
+        _transmissions = 0;
         if (_batch is not null)
             _batch = _batch with { ReceiverBoot = _receiverBoot, FollowsLoss = _batch.FollowsLoss && HasUnreportedLoss };
     }
@@ -168,7 +173,8 @@ internal sealed class PublishStream(int member)
     private void CountDropped(Publication source)
     {
         source.StopAwaiting(member);
-        (Dropped, _lastDroppedMs) = (Dropped + 1, Math.Max(_lastDroppedMs, source.PublishedMs));
+        Dropped++;
+        _lastDroppedMs = Math.Max(_lastDroppedMs, source.PublishedMs);
     }
 
     // Discards the current batch. If the batch ends in the middle of a message, the rest of that message is discarded too,
@@ -194,7 +200,8 @@ internal sealed class PublishStream(int member)
     private Publication RemoveFirstUnsent()
     {
         var (source, index) = _unsent.Dequeue();
-        (UnsentBytes, _offset) = (UnsentBytes - source.Messages[index].Size, 0);
+        UnsentBytes -= source.Messages[index].Size;
+        _offset = 0;
         if (_unsent.Count == 0 && _unsent.Capacity > MaxIdleCapacity)
             _unsent.TrimExcess();
         return source;

@@ -52,7 +52,8 @@ internal sealed class SubscriptionSurveys(PublishRouter router, ulong firstNonce
 
     public void Start(SubscriptionSurvey survey, long nowMs)
     {
-        (survey.Query, survey.StartedMs) = (survey.Query with { Nonce = ++_nonce }, nowMs);
+        survey.Query = survey.Query with { Nonce = ++_nonce };
+        survey.StartedMs = nowMs;
         foreach (var cell in router.Others.Append(router.Home))
             survey.Awaited.UnionWith(cell.Outbox.Reachable.Select(member => (cell, member)));
         survey.Awaited.ExceptWith(survey.Unresponsive);

@@ -14,7 +14,8 @@ internal static class CellMerge
     /// <param name="responses">At least one response, none of which is a refusal.</param>
     public static RangeResponse Merge(RangeRead read, KeyInterval part, IReadOnlyList<RangeResponse> responses)
     {
-        var (request, order) = (read.Request, read.Order);
+        var request = read.Request;
+        var order = read.Order;
         KeyInterval? remaining = null;
         foreach (var unread in responses.Select(response => response.Remaining).OfType<KeyInterval>())
         {
@@ -27,7 +28,8 @@ internal static class CellMerge
             remaining = rest with { Start = (remaining ?? rest).Start };
         var candidates = responses.SelectMany(r => r.Entries).Where(e => !order.Contains(remaining, e.Key)).ToList();
         candidates.Sort((left, right) => Compare(left, right, order));
-        var (entries, bytes) = (new List<RangeEntry>(Math.Min(candidates.Count, request.Limit)), 0L);
+        var entries = new List<RangeEntry>(Math.Min(candidates.Count, request.Limit));
+        var bytes = 0L;
         foreach (var entry in candidates)
         {
             // Skip duplicates, because the source and target cells can both return a key while its shard is moving.

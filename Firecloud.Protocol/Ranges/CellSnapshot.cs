@@ -53,7 +53,8 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     private static void Merge(SnapshotResponse[] pages, Cursor cursor)
     {
         var end = pages.Where(page => page.Last is not null).MinBy(page => page.Last!.Value, Key.ByBytes)?.Last;
-        var (covered, positions) = (cursor.Unread!.Through(end, isReverse: false), new int[pages.Length]);
+        var covered = cursor.Unread!.Through(end, isReverse: false);
+        var positions = new int[pages.Length];
         cursor.Unread = cursor.Unread.After(covered, isReverse: false);
         for (Key? previous = null; TakeFirst() is { } next && covered.Contains(next.Key.Span); previous = next.Key)
         {
@@ -83,7 +84,8 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
 
     private Member[]? ChooseQuorum()
     {
-        for (var (count, votes) = (1, 0); count <= _members.Count; count++)
+        var votes = 0;
+        for (var count = 1; count <= _members.Count; count++)
         {
             votes += GetVotes(Configuration, _members[count - 1]);
             if (votes >= Configuration.Votes.Quorum)

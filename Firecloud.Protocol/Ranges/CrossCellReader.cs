@@ -115,8 +115,10 @@ internal sealed class CrossCellReader(
         if (!request.InLeafOrder)
             return new Part(0, map.Shards.Count, request.Interval);
         var leaves = LeafOrder.GetLeaves(request.Interval, map.Shards.Count);
-        var (first, last) = (LeafOrder.GetShard(leaves.First), LeafOrder.GetShard(leaves.End - 1));
-        var (location, end) = (map.Shards[first], first + 1);
+        var first = LeafOrder.GetShard(leaves.First);
+        var last = LeafOrder.GetShard(leaves.End - 1);
+        var location = map.Shards[first];
+        var end = first + 1;
         while (end <= last && map.Shards[end].Cell == location.Cell && map.Shards[end].Source?.Cell == location.Source?.Cell)
             end++;
         return new Part(first, end, request.Interval.Intersect(LeafOrder.GetInterval(leaves.First, LeafOrder.CountLeaves(end)))!);
@@ -183,7 +185,8 @@ internal sealed class CrossCellReader(
     private void StartAttempt(Read read, ClusterMap map, long nowMs)
     {
         EndAttempt(read);
-        var (origin, request) = (read.Origin, read.Origin.Request);
+        var origin = read.Origin;
+        var request = read.Origin.Request;
         KeyInterval[] scope = [.. origin.Scope.GetParts(request.InLeafOrder ? KeyInterval.All : request.Interval)];
         var (first, end, interval) = read.Part = GetFirstPart(request, map);
         var needed = map

@@ -168,7 +168,8 @@ internal sealed class RangeRead(
     /// <summary>Adds the keys of the latest round to the response.</summary>
     public void CompleteRound()
     {
-        var (merged, remaining) = (_merged, _remainingAfterMerged);
+        var merged = _merged;
+        var remaining = _remainingAfterMerged;
         _entries.EnsureCapacity(_entries.Count + merged.Length);
         foreach (var slot in merged)
         {

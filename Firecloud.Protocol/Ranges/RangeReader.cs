@@ -161,7 +161,8 @@ internal sealed class RangeReader(
     {
         if (HasQuorum)
             _hadQuorumMs = nowMs;
-        (_usable, _suspected) = (usable, suspected);
+        _usable = usable;
+        _suspected = suspected;
         StartRounds(nowMs);
     }
 
@@ -171,7 +172,8 @@ internal sealed class RangeReader(
         if (next.Epoch == _configuration.Epoch)
             return;
         SetView([], [], nowMs);
-        (_configuration, _nearest) = (next, new NearestQuorum(next.Votes, self));
+        _configuration = next;
+        _nearest = new NearestQuorum(next.Votes, self);
         _hasAllKeys = ShardCoverage.IsComplete(next, _rules);
         List<RangeRead> interrupted = [.. _awaitingPages];
         _awaitingPages.Clear();
@@ -242,7 +244,8 @@ internal sealed class RangeReader(
         var others = _usable - _suspected - round.Counted;
         if (round.Consulted.IsEmpty && !others.IsEmpty && merged.Keys.Count(key => !key.IsDecided) > MaxGetsBeforeConsulting)
         {
-            (round.Consulted, round.RetryAtMs) = (others, nowMs + HedgeDelayMs);
+            round.Consulted = others;
+            round.RetryAtMs = nowMs + HedgeDelayMs;
             foreach (var member in others)
                 PageRequests.Add((member, round.Request));
             return;
@@ -397,7 +400,8 @@ internal sealed class RangeReader(
 
     private OperationResult CreateNoQuorum()
     {
-        var (reachable, needed) = (_configuration.Votes.CountVotes(_usable), _configuration.Votes.Quorum);
+        var reachable = _configuration.Votes.CountVotes(_usable);
+        var needed = _configuration.Votes.Quorum;
         var message = $"No quorum: the node can reach only {reachable} of the {needed} required votes. It is safe to retry.";
         return OperationResult.Refused(RefusalCode.NoQuorum, message) with { VotesReachable = reachable, VotesNeeded = needed };
     }

@@ -41,8 +41,11 @@ internal sealed class RangeScope
         ];
     }
 
-    private RangeScope(IReadOnlyList<byte[]> prefixes, KeyInterval[] intervals) =>
-        (_prefixes, _intervals) = (prefixes, intervals);
+    private RangeScope(IReadOnlyList<byte[]> prefixes, KeyInterval[] intervals)
+    {
+        _prefixes = prefixes;
+        _intervals = intervals;
+    }
 
     /// <summary>Creates a scope from disjoint intervals in ascending order, which may contain reserved keys.</summary>
     public static RangeScope FromIntervals(IEnumerable<KeyInterval> intervals) => new([], [.. intervals]);

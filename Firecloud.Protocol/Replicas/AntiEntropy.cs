@@ -164,7 +164,8 @@ internal sealed class AntiEntropy(
         Pass?.Stream.OnTick(nowMs, _reachable.With(self));
         if (_recheck is var (sample, dueMs) && nowMs >= dueMs)
         {
-            (_recheck, _comparisonStartedMs) = (null, nowMs);
+            _recheck = null;
+            _comparisonStartedMs = nowMs;
             Compare(sample, isRecheck: true);
         }
         if (_currentPeer >= 0 && nowMs - _comparisonStartedMs > TimeoutMs)
@@ -192,7 +193,8 @@ internal sealed class AntiEntropy(
         if (CopiedRecords - _passStart.CopiedRecords < MinRecordsForPass)
             _nextPassMs = _nowMs + PassBackoffFactor * (_nowMs - _passStart.StartedMs);
         Array.Clear(_missingRecords);
-        (Pass, _nextComparisonMs) = (null, 0);
+        Pass = null;
+        _nextComparisonMs = 0;
     }
 
     // ---- Handling requests from other replicas ----
@@ -330,7 +332,8 @@ internal sealed class AntiEntropy(
     private void Compare(VersionsResponse sample, bool isRecheck)
     {
         _pauseFactor = Math.Max(1, sample.Versions.Count / VersionsPerPause);
-        var (keysToFetch, tooOld) = (new List<Key>(), new List<Key>());
+        var keysToFetch = new List<Key>();
+        var tooOld = new List<Key>();
         foreach (var remote in sample.Versions)
         {
             var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
@@ -356,7 +359,8 @@ internal sealed class AntiEntropy(
             // Check again after a delay before starting a repair pass, because the missing records may still be in flight.
             if (!isRecheck)
             {
-                (_recheck, _comparisonStartedMs) = ((sample, _nowMs + limits.PassDelayMs), _nowMs);
+                _recheck = (sample, _nowMs + limits.PassDelayMs);
+                _comparisonStartedMs = _nowMs;
                 return;
             }
             StartPass();
@@ -400,7 +404,8 @@ internal sealed class AntiEntropy(
 
     private void Store(Key key, in RecordMetadata local, in StoredRecord stored)
     {
-        var (shard, record) = (key.Shard(configuration.Shards), stored.Record);
+        var shard = key.Shard(configuration.Shards);
+        var record = stored.Record;
         // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
         store.RaisePromised(shard, record.Version.Ballot);
         store.ReplaceUncached(shard, key, local, stored);
@@ -442,8 +447,10 @@ internal sealed class AntiEntropy(
         // If records were copied from this member, more may be missing, so compare with the same member again next time.
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
-        (_currentPeer, _recheck) = (-1, null);
-        (_nextComparisonMs, _pauseFactor) = (_nowMs + (long)_pauseFactor * pauseMs, 1);
+        _currentPeer = -1;
+        _recheck = null;
+        _nextComparisonMs = _nowMs + (long)_pauseFactor * pauseMs;
+        _pauseFactor = 1;
     }
 
     private int SelectNextPeer()

@@ -103,7 +103,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         if (_pendingRequests[request.From] is null)
             _pendingCount++;
         _pendingRequests[request.From] = request;
-        (_requestReceivedMs[request.From], _lastPolledMs) = (_nowMs, _nowMs);
+        _requestReceivedMs[request.From] = _nowMs;
+        _lastPolledMs = _nowMs;
         HasDueResponses |= IsDue(request);
     }
 
@@ -124,7 +125,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     {
         _placement = placement;
         Array.Clear(_pendingRequests);
-        (_pendingCount, HasDueResponses) = (0, false);
+        _pendingCount = 0;
+        HasDueResponses = false;
     }
 
     /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
@@ -176,7 +178,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     {
         var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - limits.LookBack);
         var changes = new List<Change>();
-        for (var (position, bytes) = (after, 0); position < _changes.Next && bytes < limits.MaxPageBytes; position++)
+        var bytes = 0;
+        for (var position = after; position < _changes.Next && bytes < limits.MaxPageBytes; position++)
         {
             changes.Add(_changes[position]);
             bytes += changes[^1].Key.Length + BytesPerEntry;

@@ -47,7 +47,8 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
             return;
         foreach (var (key, sent) in ingest.Records)
         {
-            var (shard, adopted) = (key.Shard(configuration.Shards), rules.Moves.AdoptIngested(sent, ingest.MoveEpoch));
+            var shard = key.Shard(configuration.Shards);
+            var adopted = rules.Moves.AdoptIngested(sent, ingest.MoveEpoch);
             var local = store.GetMetadata(shard, key);
             var isRepeated = local.Version == adopted.Version && !local.IsUnaccepted;
             if (isRepeated || !rules.Moves.StoresIngested(local.Version, adopted.Version))

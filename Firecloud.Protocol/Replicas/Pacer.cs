@@ -56,7 +56,9 @@ internal sealed class Pacer(Func<long> nowMicros)
         // A moving average over one second. It is capped, so that the limit is lifted soon after heavy load has ended.
         var seconds = (now - _lastStepMicros) / MicrosPerSecond;
         var average = _requestsPerSecond * Math.Max(0, 1 - seconds) + _newRequests / Math.Max(1, seconds);
-        (_requestsPerSecond, _newRequests, _lastStepMicros) = (Math.Min(average, FullLoadRequestsPerSecond), 0, now);
+        _requestsPerSecond = Math.Min(average, FullLoadRequestsPerSecond);
+        _newRequests = 0;
+        _lastStepMicros = now;
 
         var pauseFactor = _requestsPerSecond / FullLoadRequestsPerSecond * (1 / ShareUnderLoad - 1);
         var pauseMicros = (long)(Math.Min(elapsedMicros, MaxChargedStepMicros) * pauseFactor);

@@ -55,7 +55,9 @@ internal static class RangePageServer
             return ReadRecords(store, configuration, self, request, maxBytes);
         var entries = new List<PageEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
-        var (keyBytes, valueBytes, hasMore) = (0, 0, false);
+        var keyBytes = 0;
+        var valueBytes = 0;
+        var hasMore = false;
         // One additional record shows whether the page is the last one, which saves the reader a round trip.
         var records = request.InLeafOrder
             ? ReadLeaves(store, request.Interval, configuration.Shards)
@@ -93,9 +95,15 @@ internal static class RangePageServer
         // Raise the limits by a quarter, so that this page covers the same keys as the page that it is compared with, even if
         // this member has a few more records.
         if (request.LeadHash is not null)
-            (maxRecords, maxBytes) = (maxRecords + maxRecords / 4, maxBytes + maxBytes / 4);
+        {
+            maxRecords = maxRecords + maxRecords / 4;
+            maxBytes = maxBytes + maxBytes / 4;
+        }
         var entries = new List<PageEntry>();
-        var (skipped, lastSkipped, bytes, hasMore) = (0, default(Key?), 0L, false);
+        var skipped = 0;
+        Key? lastSkipped = null;
+        var bytes = 0L;
+        var hasMore = false;
         foreach (var (key, stored) in store.GetRange(request.Interval, request.IsReverse, maxRecords))
         {
             lastSkipped = request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
@@ -155,9 +163,14 @@ internal static class RangePageServer
                 after = key;
             }
             if (keys.Count < KeyBatchSize)
-                (leaf, after) = (leaf + 1, null);
+            {
+                leaf++;
+                after = null;
+            }
             else if (IsTreePage(after))
+            {
                 after = new Key(PageKeys.Interval.End!);
+            }
         }
 
         static bool IsTreePage(Key? key) => key is { } known && PageKeys.Contains(known.Span);

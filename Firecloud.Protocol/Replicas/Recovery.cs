@@ -72,13 +72,20 @@ internal sealed class Recovery : IBulkTask
         StreamLimits? limits = null
     )
     {
-        (_configuration, _self, _random, _store) = (configuration, self, random, store);
-        (_rules, _limits) = (rules ?? Rules.Protocol, limits ?? new());
+        _configuration = configuration;
+        _self = self;
+        _random = random;
+        _store = store;
+        _rules = rules ?? Rules.Protocol;
+        _limits = limits ?? new();
         _nonce = (ulong)random.NextInt64();
         var members = configuration.Members.Count;
-        (_incarnationResponses, _sourceIncarnations) = (new CrashVector?[members], new long?[members]);
-        (_lastMessageMs, _requestsWithoutResponse) = (new long[members], new int[members]);
-        (_requestsSinceRecovering, _knownCrashVector) = (new int?[members], new CrashVector(members));
+        _incarnationResponses = new CrashVector?[members];
+        _sourceIncarnations = new long?[members];
+        _lastMessageMs = new long[members];
+        _requestsWithoutResponse = new int[members];
+        _requestsSinceRecovering = new int?[members];
+        _knownCrashVector = new CrashVector(members);
         _join = CreateJoin();
     }
 
@@ -227,7 +234,8 @@ internal sealed class Recovery : IBulkTask
     {
         if (IsDone)
             return;
-        (IsForced, _abandoned) = (true, _pageSenders - RespondingMembers);
+        IsForced = true;
+        _abandoned = _pageSenders - RespondingMembers;
         if (Incarnation == 0)
             RegisterNewIncarnation();
         Advance();
@@ -274,9 +282,11 @@ internal sealed class Recovery : IBulkTask
     // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
     private void ObserveCrashVector(int from, CrashVector crashVector)
     {
-        (_lastMessageMs[from], _requestsWithoutResponse[from]) = (_nowMs, 0);
+        _lastMessageMs[from] = _nowMs;
+        _requestsWithoutResponse[from] = 0;
         _knownCrashVector = _knownCrashVector.Merge(crashVector);
-        var (mustRestart, isSuperseded) = (false, Incarnation > 0 && _knownCrashVector[_self] > Incarnation);
+        var mustRestart = false;
+        var isSuperseded = Incarnation > 0 && _knownCrashVector[_self] > Incarnation;
         for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
             if (_sourceIncarnations[i] is not { } incarnation)
@@ -291,7 +301,12 @@ internal sealed class Recovery : IBulkTask
         if (isSuperseded)
             RegisterNewIncarnation();
         if (mustRestart)
-            (_join, _pageSenders, _watermarkSenders, RecordsCopied) = (CreateJoin(), [], [], 0);
+        {
+            _join = CreateJoin();
+            _pageSenders = [];
+            _watermarkSenders = [];
+            RecordsCopied = 0;
+        }
     }
 
     private StreamJoin CreateJoin()
@@ -331,7 +346,12 @@ internal sealed class Recovery : IBulkTask
         // A member that returns during a forced recovery keeps its store, so the records that were skipped must be read too.
         var returned = Stream.OmittedMembers & Sources & RespondingMembers;
         if (!returned.IsEmpty)
-            (_join, _abandoned, _watermarkSenders, RecordsCopied) = (CreateJoin(), _abandoned - returned, [], 0);
+        {
+            _join = CreateJoin();
+            _abandoned -= returned;
+            _watermarkSenders = [];
+            RecordsCopied = 0;
+        }
         Stream.OnTick(_nowMs, Sources & RespondingMembers);
         if (_join.IsDone && AreSourcesSufficient(_watermarkSenders))
             Finish();

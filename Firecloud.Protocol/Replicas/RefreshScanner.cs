@@ -75,7 +75,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         var hasClockGoneBack = wallMs < _wallMs - GraceMs;
         if (mayHaveNewOwners || hasClockGoneBack)
             Restart(configuration, usable);
-        (_nowMs, _wallMs) = (nowMs, wallMs);
+        _nowMs = nowMs;
+        _wallMs = wallMs;
         foreach (var scan in _scans)
         {
             if (scan.Kind == RefreshScan.TooOld && TooOldKeys.Count == 0)
@@ -95,7 +96,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         // The NewlyDue scan needs no delay to avoid a busy loop, because it visits each key only once. Its batches go to the
         // local coordinator, so they may exceed the maximum size of a network message.
         if (scan.Kind == RefreshScan.NewlyDue)
-            (scan.MayContinue, scan.BatchFactor) = (true, response.BatchFactor);
+        {
+            scan.MayContinue = true;
+            scan.BatchFactor = response.BatchFactor;
+        }
         if (scan is { Awaited.IsEmpty: true, HasMore: true, MayContinue: true })
             SendBatch(scan);
         else if (scan.Awaited.IsEmpty)
@@ -105,7 +109,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     // Restarts the scans, because keys that they have passed may have a new owner, or may be due again after a clock change.
     private void Restart(Configuration configuration, MemberSet usable)
     {
-        (_configuration, _usable) = (configuration, usable);
+        _configuration = configuration;
+        _usable = usable;
         int[] owned =
         [
             .. Enumerable.Range(0, configuration.Shards).Where(s => configuration.GetPreferredOwner(s, usable) == self),
@@ -113,14 +118,20 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         _ownsShards = owned.Length > 0;
         _hasSealedShards = owned.Any(shard => configuration.GetRole(shard) == ShardRole.Exporting);
         foreach (var scan in _scans.Where(scan => scan.Kind != RefreshScan.Tombstones))
-            (scan.Position, scan.Awaited, scan.NextMs) = (null, MemberSet.Empty, long.MinValue);
+        {
+            scan.Position = null;
+            scan.Awaited = MemberSet.Empty;
+            scan.NextMs = long.MinValue;
+        }
     }
 
     private void SendBatch(Scan scan)
     {
         var keys = scan.Kind == RefreshScan.TooOld ? TakeTooOld(scan) : ReadBatch(scan);
         _lastId++;
-        (scan.Id, scan.Awaited, scan.MayContinue) = (_lastId, MemberSet.Empty, false);
+        scan.Id = _lastId;
+        scan.Awaited = MemberSet.Empty;
+        scan.MayContinue = false;
         scan.NextMs = _nowMs + ResponseTimeoutMs;
         foreach (var owned in keys.GroupBy(GetOwner))
             Send(owned.Key, [.. owned]);
@@ -161,11 +172,14 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
 
     private List<Key> TakeTooOld(Scan scan)
     {
-        var (keys, keyBytes, valueBytes) = (new List<Key>(), 0L, 0L);
+        var keys = new List<Key>();
+        var keyBytes = 0L;
+        var valueBytes = 0L;
         while (!IsFull(scan, keys.Count, keyBytes, valueBytes) && TooOldKeys.TryDequeue(out var next))
         {
             keys.Add(next.Key);
-            (keyBytes, valueBytes) = (keyBytes + next.Key.Length, valueBytes + next.ValueBytes);
+            keyBytes += next.Key.Length;
+            valueBytes += next.ValueBytes;
         }
         scan.HasMore = TooOldKeys.Count > 0;
         return keys;
@@ -173,7 +187,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
 
     private List<Key> ReadBatch(Scan scan)
     {
-        var (keys, keyBytes, valueBytes, skipped) = (new List<Key>(), 0L, 0L, 0);
+        var keys = new List<Key>();
+        var keyBytes = 0L;
+        var valueBytes = 0L;
+        var skipped = 0;
         foreach (var (at, key, isReported) in scan.Kind == RefreshScan.Tombstones ? ReadTombstones(scan) : ReadDue(scan))
         {
             scan.HasMore = IsFull(scan, keys.Count, keyBytes, valueBytes) || skipped >= MaxSkippedRows;
@@ -216,7 +233,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
 
     private bool IsReported(RefreshScan scan, long dueAt, Key key)
     {
-        var (shard, isOwn) = (key.Shard(_configuration.Shards), GetOwner(key) == self);
+        var shard = key.Shard(_configuration.Shards);
+        var isOwn = GetOwner(key) == self;
         if (scan == RefreshScan.Sealed)
             return isOwn && _configuration.GetRole(shard) == ShardRole.Exporting;
         if (!_configuration.Placement.Serves(key, shard))

@@ -68,8 +68,12 @@ internal sealed class Replica
         Member? address = null
     )
     {
-        (_configuration, _self, _store) = (configuration, self, store);
-        (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
+        _configuration = configuration;
+        _self = self;
+        _store = store;
+        _limits = limits;
+        _random = random;
+        _rules = rules ?? Rules.Protocol;
         Pacer = new Pacer(limits.NowMicros);
         _bulk = new BulkScheduler(this, Pacer);
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
@@ -194,7 +198,8 @@ internal sealed class Replica
             return _output;
         _isSyncing = true;
         _bulk.OnSyncStarted();
-        (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
+        _syncingConfiguration = _pendingConfiguration;
+        _pendingConfiguration = null;
         if (HasDueChanges)
             _changeLog.SendDueResponses(_afterSync, Epoch);
         _afterSync.MoveTo(_output.AfterSync);
@@ -364,7 +369,8 @@ internal sealed class Replica
     public void SetView(ReplicaView view, long nowMs)
     {
         var couldVote = CanVote;
-        (_view, _nowMs) = (view, nowMs);
+        _view = view;
+        _nowMs = nowMs;
         _hasVoted |= CanVote;
         if (!couldVote && CanVote)
             SendPromisesToCoordinator();

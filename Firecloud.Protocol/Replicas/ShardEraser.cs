@@ -30,7 +30,9 @@ internal sealed class ShardEraser : IBulkTask
     /// <param name="rules">The protocol rules.</param>
     public ShardEraser(IRecordStore store, Placement placement, Rules rules)
     {
-        (_store, _placement, _rules) = (store, placement, rules);
+        _store = store;
+        _placement = placement;
+        _rules = rules;
         int[] shards = [.. Enumerable.Range(0, placement.Map.Shards.Count)];
         _arrived = [.. shards.Where(shard => store.GetPurgeWatermark(shard).Ballot.Epoch < placement.GetArrivalEpoch(shard))];
         _departed = [.. shards.Where(shard => !placement.Stores(shard) && store.GetCount(shard) > 0)];
@@ -53,13 +55,15 @@ internal sealed class ShardEraser : IBulkTask
     {
         var shards = BlocksVoting ? _arrived : _departed;
         var obsolete = new List<(int Shard, Key Key, RecordMetadata Metadata)>();
-        var (bytes, last) = (0L, default(Key?));
+        var bytes = 0L;
+        Key? last = null;
         foreach (var (key, stored) in _store.GetRange(_remaining, isReverse: false, MaxExaminedPerStep))
         {
             var shard = key.Shard(_placement.Map.Shards.Count);
             if (shards.Contains(shard) && IsObsolete(shard, stored.Record))
                 obsolete.Add((shard, key, RecordMetadata.From(key, stored)));
-            (bytes, last) = (bytes + stored.Record.SizeInBytes, key);
+            bytes += stored.Record.SizeInBytes;
+            last = key;
             if (obsolete.Count == MaxErasedPerStep || bytes >= MaxBytesPerStep)
                 break;
         }

@@ -76,7 +76,10 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             respond(new(IsDone: false));
             return;
         }
-        var (records, count, bytes, last) = (new List<KeyedRecord>(), 0, 0L, default(Key?));
+        var records = new List<KeyedRecord>();
+        var count = 0;
+        var bytes = 0L;
+        Key? last = null;
         foreach (var (key, stored) in snapshot.GetRange(request.Interval, RangePageServer.MaxEntries))
         {
             if (stored.Record.Exists)

@@ -38,8 +38,10 @@ internal sealed class StreamJoin(RecordStream stream, IRecordStore store, Stream
         Round = run.Round;
         if (run.MatchesLocalPage)
             return [];
-        var (remote, next) = (run.Records, 0);
-        var (localRecords, localBytes) = (0, 0L);
+        var remote = run.Records;
+        var next = 0;
+        var localRecords = 0;
+        var localBytes = 0L;
         var pairs = new List<(StreamedRecord, StoredRecord)>(remote.Count);
         foreach (var (key, local) in store.GetRange(run.Interval, isReverse: false, int.MaxValue))
         {

@@ -25,7 +25,11 @@ internal struct KeyMerge(Rules rules)
     public void Add(PageEntry entry, MemberSet counted)
     {
         if (_newest is null || entry.Version > _newest.Version)
-            (_newest, _acceptedBy, _value) = (entry, MemberSet.Empty, null);
+        {
+            _newest = entry;
+            _acceptedBy = MemberSet.Empty;
+            _value = null;
+        }
         if (entry.Version != _newest.Version)
             return;
         _value ??= entry.Value;

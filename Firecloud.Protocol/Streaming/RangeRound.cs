@@ -97,7 +97,8 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         where T : struct
     {
         var members = Counted;
-        var (last, capacity) = (default(Key?), 0);
+        Key? last = null;
+        var capacity = 0;
         foreach (var member in members)
         {
             capacity = Math.Max(capacity, _pages[member]!.Entries.Count);

@@ -107,7 +107,8 @@ internal sealed class RecordStream(
     /// <param name="members">The members that can serve pages, which may include the local member.</param>
     public void OnTick(long nowMs, MemberSet members)
     {
-        (_nowMs, _members) = (nowMs, members & configuration.Votes.AllMembers);
+        _nowMs = nowMs;
+        _members = members & configuration.Votes.AllMembers;
         SendRequests();
     }
 
@@ -148,7 +149,8 @@ internal sealed class RecordStream(
             // This round covered only part of its key interval, because one member had too many records for a single page.
             // Discard the later rounds, which would leave a gap.
             _rounds.Clear();
-            (_leadRead, _unread) = (null, unread.After(interval, isReverse));
+            _leadRead = null;
+            _unread = unread.After(interval, isReverse);
         }
         // Start later rounds at the member with the most records, so that the other members can cover the same interval in one
         // page. On a tie, prefer the local member, which saves a network transfer.
@@ -205,7 +207,8 @@ internal sealed class RecordStream(
         var isProbe = StartedRounds % RoundsPerProbe == 0 || !_agreeing.Contains(lead.From);
         var quorum = MayLeadLocally && _members.Contains(self) ? _agreeing.With(self) : _agreeing;
         _rounds.Enqueue(new Round(StartedRounds, request.Interval, lead, pages) { Quorum = isProbe ? [] : quorum });
-        (_leadRead, _unread) = (null, request.Interval.After(interval, request.IsReverse));
+        _leadRead = null;
+        _unread = request.Interval.After(interval, request.IsReverse);
         ChooseDirection((lead.Totals, lead.StoredRecords));
     }
 
@@ -215,7 +218,10 @@ internal sealed class RecordStream(
     {
         var last = _lastTurn ??= (_nowMs, totals);
         if (_nowMs - last.AtMs >= limits.TurnMs)
-            (_isReverse, _lastTurn) = (!_isReverse && totals != last.Totals, (_nowMs, totals));
+        {
+            _isReverse = !_isReverse && totals != last.Totals;
+            _lastTurn = (_nowMs, totals);
+        }
     }
 
     private void SendRequests()

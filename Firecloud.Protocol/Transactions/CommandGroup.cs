@@ -112,7 +112,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (_pipelines.Count == 0)
             return false;
         Workspace = new Workspace(context, _pipelines[0], timeoutMs) { RemainingCommands = GetRemainingCommands() };
-        (_result, _transaction, _mustRunAlone) = (null, null, false);
+        _result = null;
+        _transaction = null;
+        _mustRunAlone = false;
         var freeBytes = context.Limits.MaxCommitBytes / 2;
         foreach (var pipeline in _pipelines)
         {
@@ -158,14 +160,16 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private IEnumerable<Phase> RunOnOneKey(TransactionKey key)
     {
         var deadlineMs = context.NowMs + timeoutMs;
-        var (state, wallOffsetMs) = (default(OperationResult), 0L);
+        var state = default(OperationResult);
+        var wallOffsetMs = 0L;
         for (var attempt = 0; attempt < MaxOptimisticAttempts && context.NowMs < deadlineMs; attempt++)
         {
             if (!state.ValueKnown)
             {
                 var read = new Phase([(key.Key, TransactionStep.WaitingPeek)], timeoutMs) { Filter = Workspace.Filter };
                 yield return read;
-                (state, wallOffsetMs) = (read.Results[0], read.Results[0].OwnerWallMs - context.NowMs);
+                state = read.Results[0];
+                wallOffsetMs = read.Results[0].OwnerWallMs - context.NowMs;
             }
             else
             {
@@ -215,7 +219,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         {
             MayLockReads = first.MayLock,
         };
-        var (phases, evaluations, guessingAttempt) = (transaction.Run().GetEnumerator(), 0, 0);
+        var phases = transaction.Run().GetEnumerator();
+        var evaluations = 0;
+        var guessingAttempt = 0;
         var hasPhase = phases.MoveNext();
         for (; hasPhase && transaction.Result is null; hasPhase = phases.MoveNext())
         {
@@ -253,7 +259,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     Workspace.AcquireGuesses(transaction);
             }
         }
-        (_transaction, _result) = (transaction, transaction.Result!.Value);
+        _transaction = transaction;
+        _result = transaction.Result!.Value;
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
             yield return Phase.Publication;
@@ -266,7 +273,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     {
         Workspace.Reset(keys);
         _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
-        var (endMs, count) = (context.NowMs + MaxEvaluationMs, 0);
+        var endMs = context.NowMs + MaxEvaluationMs;
+        var count = 0;
         for (; count < _batch.Count; count++)
         {
             var isOutOfTime = count > 0 && context.NowMs - Math.Min(Workspace.WaitedMs, MaxPageWaitMs) > endMs;
@@ -274,7 +282,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 break;
             Current = _batch[count];
             var (pipeline, command) = Current;
-            (command.Abort, command.IsDeferred, command.HasWrites) = (null, pipeline.IsDeferred, false);
+            command.Abort = null;
+            command.IsDeferred = pipeline.IsDeferred;
+            command.HasWrites = false;
             if (command.IsDeferred || command.Result is not null)
                 continue;
             Workspace.BeginCommand(command);
@@ -292,7 +302,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             command.Abort ??= Workspace.Violation;
             if (command.IsDeferred || command.Abort is not null)
                 Workspace.Undo();
-            (pipeline.IsDeferred, command.HasWrites) = (command.IsDeferred, Workspace.HasWrites);
+            pipeline.IsDeferred = command.IsDeferred;
+            command.HasWrites = Workspace.HasWrites;
             // Make the refusal final, so that retries skip the command, unless it ran on guessed values that may be wrong.
             if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && !Workspace.HasGuesses)
                 command.Result = command.Abort;
@@ -319,7 +330,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private void SetResults(in OperationResult result)
     {
         if (result.Kind == ResultKind.Done)
-            (_progressMs, _maxCommands) = (context.NowMs, Math.Min(2 * _maxCommands, MaxCommands));
+        {
+            _progressMs = context.NowMs;
+            _maxCommands = Math.Min(2 * _maxCommands, MaxCommands);
+        }
         if (result.Kind == ResultKind.Refused)
         {
             _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);

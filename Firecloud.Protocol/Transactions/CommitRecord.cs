@@ -60,7 +60,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         try
         {
             var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
-            var (attempt, backups) = (reader.ReadVarint(), reader.ReadOptionalBytes());
+            var attempt = reader.ReadVarint();
+            var backups = reader.ReadOptionalBytes();
             if (backups is not null)
                 reader.ReadFixed64();
             (TransactionId, RecordVersion)? leader = IsCommit(slotValue)
@@ -72,8 +73,11 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             var writes = new TransactionWrite[count];
             for (var i = 0; i < writes.Length; i++)
             {
-                var (key, version, value) = (reader.ReadKey(), reader.ReadVersion(), reader.ReadOptionalBytes());
-                var (kind, expiresAt) = (ValueKindBits.FromNumber(reader.ReadByte()), reader.ReadExpiry(out var leaseMs));
+                var key = reader.ReadKey();
+                var version = reader.ReadVersion();
+                var value = reader.ReadOptionalBytes();
+                var kind = ValueKindBits.FromNumber(reader.ReadByte());
+                var expiresAt = reader.ReadExpiry(out var leaseMs);
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
             return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes, backups) { Leader = leader } : null;

@@ -55,7 +55,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         }
         if (!transaction.TryContinueAttempt())
             yield break;
-        var (leader, followers) = (writers[0], writers[1..]);
+        var leader = writers[0];
+        var followers = writers[1..];
         var writes = writers.ConvertAll(part => Propose(part, leader));
         if (transaction.Result is not null)
             yield break;

@@ -23,8 +23,10 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
     public CommandGroup? Add(Pipeline pipeline)
     {
         pipeline.SubmittedMs = context.NowMs;
-        var (commands, newest) = (pipeline.Commands, default(Entry));
-        var (map, cells) = (context.MultiCellMap, UInt128.Zero);
+        var commands = pipeline.Commands;
+        Entry? newest = null;
+        var map = context.MultiCellMap;
+        var cells = UInt128.Zero;
         foreach (var command in commands)
         {
             foreach (var use in command.Keys)

@@ -56,7 +56,8 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
     private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held, long wallMs)
     {
         var keys = share.Fencing[(held.Id, held.SlotVersion)] = [key];
-        (_shares[share.Id], _pending) = (share, _pending + 1);
+        _shares[share.Id] = share;
+        _pending++;
         var fence = new SlotFence(held.Id, held.SlotVersion, rules.Transactions, () => TimeoutMs)
         {
             MayAbandonLeader = Math.Abs(wallMs - held.WallMs) >= SlotFence.LeaderGraceMs,

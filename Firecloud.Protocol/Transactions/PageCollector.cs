@@ -88,7 +88,9 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
     /// </summary>
     public void List(IRecordStore store)
     {
-        var (interval, records, bytes) = (_unlisted!, 0, 0L);
+        var interval = _unlisted!;
+        var records = 0;
+        var bytes = 0L;
         _unlisted = null;
         foreach (var (page, stored) in store.GetRange(interval, isReverse: false, MaxRecordsPerStep))
         {
@@ -116,7 +118,8 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
             yield break;
         if (Decode(read, value => TreeRoot.Decode(read.ValueKind, value)) is not { } root)
             yield break;
-        var (unvisited, interiorIds) = (new Stack<TreeChild>(), new HashSet<ulong>());
+        var unvisited = new Stack<TreeChild>();
+        var interiorIds = new HashSet<ulong>();
         if (_candidates.Any(page => page.TreeId == root.Id))
             Exclude(root.GetPages());
         while (unvisited.Count > 0 && rules.Pages.IsWalkComplete(_unreadablePages))

@@ -47,7 +47,8 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
     {
         if (!IsPrepared)
             yield break;
-        var (prepared, preparedVersion) = (_record!, _result.Version);
+        var prepared = _record!;
+        var preparedVersion = _result.Version;
         var (leaderId, leaderVersion) = prepared.Leader!.Value;
         var leader = new SlotFence(leaderId, leaderVersion, rules, () => Math.Min(getTimeoutMs(), LeaderTimeoutMs));
         foreach (var phase in leader.Replace(leaderVersion, CommitRecord.Empty))

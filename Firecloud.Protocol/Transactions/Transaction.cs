@@ -101,7 +101,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
         key.IsAcquired = key.MayBeLocked;
         key.IsContended |= _mayLockReads && Attempts > MaxOptimisticAttempts;
-        (_isReadOnly, _hasGrown) = (_isReadOnly && !key.MayWrite, true);
+        _isReadOnly = _isReadOnly && !key.MayWrite;
+        _hasGrown = true;
     }
 
     /// <summary>
@@ -182,7 +183,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     private IEnumerable<Phase> RunAttempt()
     {
-        (_unavailable, _isReadOnly) = (null, !_keys.Exists(key => key.MayWrite));
+        _unavailable = null;
+        _isReadOnly = !_keys.Exists(key => key.MayWrite);
         _parts.Clear();
         foreach (var key in _keys)
             GetPart(key.Part).Keys.Add(key);
@@ -236,7 +238,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             _keys.Add(blocked);
         foreach (var key in _keys)
         {
-            (key.MayBeLocked, key.IsAcquired) = (false, false);
+            key.MayBeLocked = false;
+            key.IsAcquired = false;
             key.IsContended |= _mayLockReads && Attempts >= MaxOptimisticAttempts;
         }
     }
@@ -273,7 +276,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         OnChecked(all, check);
         for (var i = 0; i < writers.Count; i++)
         {
-            var (slot, list) = (writers[i].Slot!.Key, check.Results[all.Length + i]);
+            var slot = writers[i].Slot!.Key;
+            var list = check.Results[all.Length + i];
             var hasReadList = HasSucceeded(list, slot, writers[i]);
             if (!hasReadList || !RunningBackup.HasUnsupported(list.Value))
                 continue;
@@ -300,7 +304,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     {
         for (var i = 0; i < read.Length; i++)
         {
-            var (key, result) = (read[i], phase.Results[i]);
+            var key = read[i];
+            var result = phase.Results[i];
             key.Reset(result);
             key.IsAcquired = true;
             key.MayBeLocked = key.NeedsLock && result.Kind != ResultKind.Refused && result.Outcome != Outcome.Conflict;
@@ -362,8 +367,12 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         return false;
     }
 
-    internal void OnSlotWritten(TransactionPart part, in OperationResult result) =>
-        (part.Slot!.Version, part.Slot.WrittenMs, part.ReusesSlot) = (result.Version, context.NowMs, true);
+    internal void OnSlotWritten(TransactionPart part, in OperationResult result)
+    {
+        part.Slot!.Version = result.Version;
+        part.Slot.WrittenMs = context.NowMs;
+        part.ReusesSlot = true;
+    }
 
     // Handles an abort by a shard owner, probably after a lock timeout. The owner overwrites the commit slots, so the retry uses
     // different slots and a longer lock timeout.

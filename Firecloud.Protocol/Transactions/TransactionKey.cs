@@ -72,5 +72,9 @@ internal class TransactionKey(Key key, bool mayWrite)
     /// <summary>Records the version of a write that was committed without a lock, which normally supplies the version.</summary>
     internal void SetNewVersion(RecordVersion version) => Read = Read with { Chosen = version };
 
-    internal void Reset(in OperationResult read) => (Read, _changes) = (read, null);
+    internal void Reset(in OperationResult read)
+    {
+        Read = read;
+        _changes = null;
+    }
 }

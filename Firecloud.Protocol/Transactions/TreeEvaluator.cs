@@ -88,7 +88,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     /// <summary>Creates the phase that reads the next batch of missing B-tree pages.</summary>
     public Phase CreateFetch()
     {
-        var (gets, bytes) = (Pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), 0L);
+        var gets = Pages.TakeMissing().ConvertAll(page => (page, Operation.Get));
+        var bytes = 0L;
         var phase = new Phase(gets, _deadlineMs - context.NowMs)
         {
             // Apply the read limit to the bytes received, because a forged B-tree page can be much larger than its parent
@@ -108,7 +109,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     {
         if (_fetch is not var (phase, startMs))
             return null;
-        (_fetch, WaitedMs) = (null, WaitedMs + context.NowMs - startMs);
+        _fetch = null;
+        WaitedMs = WaitedMs + context.NowMs - startMs;
         for (var i = 0; i < phase.Requests.Count; i++)
         {
             // The results can be missing if the command was stopped before its fetch was sent.
@@ -174,7 +176,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
 
     private OperationResult Replace(TransactionKey key, CollectionOperation put)
     {
-        var (type, maxValueBytes) = (put.Type!.Value, Pages.Limits.MaxValueBytes);
+        var type = put.Type!.Value;
+        var maxValueBytes = Pages.Limits.MaxValueBytes;
         var minBytes = put.Members.Count == 0 ? 0 : put.Members.Sum(member => member.Name.Count + member.Value.Count + 2L);
         Pages.CheckWrite(key.Key, minBytes);
         if (minBytes == 0)
@@ -189,7 +192,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     // Opens the key's value as a B-tree. A small (flat-encoded) or absent collection is converted to a B-tree of the given type.
     private TreeCollection Open(TransactionKey key, ValueKind? type)
     {
-        var (value, kind) = (key.Changes.Current.Value, key.Changes.Current.ValueKind);
+        var value = key.Changes.Current.Value;
+        var kind = key.Changes.Current.ValueKind;
         if (!ValueKinds.IsTree(kind))
             return TreeOperations.Fill(
                 new TreeCollection(key.Key, type!.Value, null, Pages),

@@ -39,7 +39,8 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
     // Reads the leaves below the given B-tree nodes, which must all have the same height.
     private IEnumerable<Phase> Read(TreeChild[] children)
     {
-        for (var (start, end) = (0, 0); start < children.Length && !HasEnded; start = end)
+        var end = 0;
+        for (var start = 0; start < children.Length && !HasEnded; start = end)
         {
             var limit = Math.Min(children.Length, start + MaxPagesPerRound);
             for (var bytes = 0L; end < limit && bytes < PageSet.MaxBytesPerRound; end++)
@@ -61,7 +62,8 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
 
     private List<TreeNode> Decode(TreeChild[] children, OperationResult[] results)
     {
-        var (nodes, next) = (new List<TreeNode>(children.Length), 0);
+        var nodes = new List<TreeNode>(children.Length);
+        var next = 0;
         foreach (var child in children)
         {
             var node = child.Node;

@@ -144,7 +144,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         }
         CrossesParts |= entry.Part != _part;
         if (entry.LastUser != CommandNumber)
-            (entry.LastUser, _commandKeyCount) = (CommandNumber, _commandKeyCount + 1);
+        {
+            entry.LastUser = CommandNumber;
+            _commandKeyCount++;
+        }
         ProcessedBytes +=
             (entry.Changes.Current.Value?.Length ?? 0) + (operation.Value?.Length ?? 0) + (operation.Update?.Offset ?? 0);
         if (operation.IsRead)
@@ -153,7 +156,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             _guesses.Add((entry, entry.Read, entry.Changes));
         if (entry.LastWriter != CommandNumber)
             _savepoint.Add((entry, entry.Changes.Save()));
-        (entry.MayWrite, entry.LastWriter) = (true, CommandNumber);
+        entry.MayWrite = true;
+        entry.LastWriter = CommandNumber;
         var before = entry.Changes.Current;
         var fetch = TryApply(entry, operation, mustBeShort, out result);
         if (entry.Changes.Current != before)
@@ -225,7 +229,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         var keptBytes = isDiscarded ? 0 : bytes;
         if (keptBytes != entry.ReadBytes)
         {
-            (_readBytes, entry.ReadBytes) = (_readBytes + keptBytes - entry.ReadBytes, keptBytes);
+            _readBytes = _readBytes + keptBytes - entry.ReadBytes;
+            entry.ReadBytes = keptBytes;
             ReadFailure ??= payer.ChargeReads(_readBytes);
         }
         var exceedsLimit = ReadFailure is not null && bytes > 0;
@@ -248,16 +253,24 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             _wallMs = key.WallMs;
         }
         _guesses.Clear();
-        (_commitBytes, _treeBytes, _writeCount) = (0, 0, 0);
-        (WatchesAbsentKey, NeedsLock, _trees) = (false, false, null);
+        _commitBytes = 0;
+        _treeBytes = 0;
+        _writeCount = 0;
+        WatchesAbsentKey = false;
+        NeedsLock = false;
+        _trees = null;
     }
 
     /// <summary>Sets the savepoint for the next command.</summary>
     internal void BeginCommand(GroupCommand command)
     {
-        (_part, CrossesParts, TreeFailure) = (command.Part, false, null);
+        _part = command.Part;
+        CrossesParts = false;
+        TreeFailure = null;
         _savepoint.Clear();
-        (CommandNumber, _commandKeyCount, HasWrites) = (CommandNumber + 1, 0, false);
+        CommandNumber++;
+        _commandKeyCount = 0;
+        HasWrites = false;
     }
 
     /// <summary>Removes the writes of the current command.</summary>

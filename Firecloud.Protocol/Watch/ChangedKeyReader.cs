@@ -62,7 +62,11 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         if (!_pending.TryGetValue(change.Key, out var pending))
             _pending[change.Key] = pending = new PendingKey(change.Key);
         if (change.Version > pending.NewestVersion)
-            (pending.NewestVersion, pending.HasNewerVersion, pending.RetryCount) = (change.Version, pending.IsReadPending, 0);
+        {
+            pending.NewestVersion = change.Version;
+            pending.HasNewerVersion = pending.IsReadPending;
+            pending.RetryCount = 0;
+        }
         pending.LastEntryMs = Math.Max(pending.LastEntryMs, receivedMs);
         if (!pending.IsReadPending)
             QueueRead(pending);

@@ -26,7 +26,8 @@ internal sealed class UserPrefixQuota(int capacity)
     public string? Acquire(Requester user, IReadOnlyCollection<string> prefixes, long nowMs)
     {
         RemoveReleased(nowMs);
-        var (requested, remaining) = (prefixes.Count(p => !_subscriptions.ContainsKey((user, p))), _quota.RemainingFor(user));
+        var requested = prefixes.Count(p => !_subscriptions.ContainsKey((user, p)));
+        var remaining = _quota.RemainingFor(user);
         if (requested > remaining)
         {
             return $"This user can subscribe to {remaining} more prefixes on this node, but requested {requested}. One user may use at most half of the node's {capacity} prefixes, and "

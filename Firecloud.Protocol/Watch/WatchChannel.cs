@@ -100,7 +100,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         Id = newId;
         _states.Reset(_states.Next);
         _positionByKey.Clear();
-        (Bytes, HasStartedWatchers, ExcludedMembers) = (0, false, MemberSet.Empty);
+        Bytes = 0;
+        HasStartedWatchers = false;
+        ExcludedMembers = MemberSet.Empty;
     }
 
     /// <summary>Publishes the new state of a key, replacing any earlier buffered state of that key.</summary>
@@ -156,7 +158,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public WatchResponse CreateResponse(long position, WatchToken token)
     {
         Invariant.That(CanContinueFrom(Id, position));
-        var (states, bytes) = (new List<WatchedState>(), 0L);
+        var states = new List<WatchedState>();
+        var bytes = 0L;
         for (; position < Next && bytes <= MaxResponseBytes; position++)
         {
             if (_states[position] is not { } state)

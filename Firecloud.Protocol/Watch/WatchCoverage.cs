@@ -29,7 +29,10 @@ internal sealed class WatchCoverage
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public WatchCoverage(Key? key, ClusterMap? map, IReadOnlyList<CellToken> resumeAfter, Rules? rules = null)
     {
-        (_key, _map, _rules, _expected) = (key, map, rules ?? Rules.Protocol, WatchedShards.GetFingerprints(map, key));
+        _key = key;
+        _map = map;
+        _rules = rules ?? Rules.Protocol;
+        _expected = WatchedShards.GetFingerprints(map, key);
         var resumed = resumeAfter.ToDictionary(part => part.Cell, part => part.Fingerprint);
         // Resume positions refer to each cell's own change logs, so changes may have been missed if a watched shard has moved.
         HasUnreportedGap = resumed.Count == 0 || !AreEqual(_expected, resumed);
@@ -76,7 +79,8 @@ internal sealed class WatchCoverage
     {
         if (ReferenceEquals(map, _map))
             return;
-        (_map, _expected) = (map, WatchedShards.GetFingerprints(map, _key));
+        _map = map;
+        _expected = WatchedShards.GetFingerprints(map, _key);
         HasUnreportedGap |= HasMoved;
         foreach (var cell in _reported.Keys.Except(Cells).ToArray())
             _reported.Remove(cell);
@@ -141,7 +145,9 @@ internal sealed class WatchCoverage
         Invariant.That(IsCovered || OnlyChanges);
         // After a shard move, the target cell may still deliver a state that is older than one that the source has reported.
         var maySeeOlderStates = HasMoved || _isPartial || !OnlyChanges;
-        (_read, HasUnreportedGap, _isPartial) = ((_map, _expected), false, !IsCovered);
+        _read = (_map, _expected);
+        HasUnreportedGap = false;
+        _isPartial = !IsCovered;
         _tokens.Clear();
         return maySeeOlderStates;
     }

@@ -154,7 +154,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             return;
         var channel = _channels.Find(request);
         if (IsIdle)
-            (_startedMs, _firstToken) = (nowMs, request.Token);
+        {
+            _startedMs = nowMs;
+            _firstToken = request.Token;
+        }
         if (channel is null)
         {
             channel = new WatchChannel(request.Prefix, NewChannelId())
@@ -180,7 +183,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         if (IsIdle || response.From >= _configuration.Members.Count)
             return;
         var feed = _feeds[response.From];
-        (feed.RequestSentMs, feed.LastResponseMs) = (null, nowMs);
+        feed.RequestSentMs = null;
+        feed.LastResponseMs = nowMs;
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
@@ -353,7 +357,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         if (nowMs < channel.NextResponseMs)
             return;
         Dictionary<long, WatchResponse>? responses = null;
-        var (waiting, kept) = (channel.Waiting, 0);
+        var waiting = channel.Waiting;
+        var kept = 0;
         for (var i = 0; i < waiting.Count; i++)
         {
             var (watcher, request, receivedMs) = waiting[i];
@@ -408,10 +413,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // combines the keys in the change logs of a quorum with the keys published since the watch request arrived.
     private List<Key>? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
-        var (covered, keys) = (
-            MemberSet.Empty,
-            channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null
-        );
+        var covered = MemberSet.Empty;
+        var keys = channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null;
         if (keys is null)
             return null;
         // Tell the watcher to read these keys itself, because this node's reads of them are still pending. Such a read may have
@@ -458,7 +461,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < _feeds.Length; i++)
             _feeds[i] = new ChangeFeed();
         _reader.Reset();
-        (_startedMs, _firstToken) = (-1, null);
+        _startedMs = -1;
+        _firstToken = null;
     }
 
     private MemberSet MembersWhere(Predicate<ChangeFeed> predicate)

@@ -51,7 +51,8 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         };
         foreach (var (key, _) in _recentReads.Where(r => nowMs - r.Value.AtMs > RaceWindowMs).ToArray())
             _recentReads.Remove(key);
-        var (changes, keysToRead) = (new List<WatchedState>(), new List<Key>(response.Missed ?? []));
+        var changes = new List<WatchedState>();
+        var keysToRead = new List<Key>(response.Missed ?? []);
         foreach (var state in response.States)
         {
             var wasRead = _recentReads.TryGetValue(state.Key, out var read);

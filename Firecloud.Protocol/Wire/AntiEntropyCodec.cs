@@ -31,7 +31,9 @@ internal static class AntiEntropyCodec
 
     public static TreeResponse ReadTreeResponse(ref ByteReader reader)
     {
-        var (from, nonce, differing) = (reader.ReadMember(), reader.ReadFixed64(), reader.ReadInt32());
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
+        var differing = reader.ReadInt32();
         var shards = new ShardLeaves[reader.ReadCount(2)];
         for (var i = 0; i < shards.Length; i++)
             shards[i] = new ShardLeaves(reader.ReadShard(), ReadHashes(ref reader));
@@ -51,7 +53,8 @@ internal static class AntiEntropyCodec
 
     public static VersionsRequest ReadVersionsRequest(ref ByteReader reader)
     {
-        var (from, nonce) = (reader.ReadMember(), reader.ReadFixed64());
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
         var leaves = new (int, int)[reader.ReadCount(2)];
         for (var i = 0; i < leaves.Length; i++)
         {
@@ -79,7 +82,8 @@ internal static class AntiEntropyCodec
 
     public static VersionsResponse ReadVersionsResponse(ref ByteReader reader)
     {
-        var (from, nonce) = (reader.ReadMember(), reader.ReadFixed64());
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
         var versions = new KeyVersion[reader.ReadCount(11)];
         for (var i = 0; i < versions.Length; i++)
             versions[i] = new KeyVersion(reader.ReadKey(), reader.ReadVersion(), reader.ReadFixed64(), reader.ReadFlags(1) != 0);

@@ -49,24 +49,25 @@ internal static class CellCodec
     /// <param name="shardCount">The number of shards that the map must have, or null to accept any number.</param>
     public static Placement ReadPlacement(ref ByteReader reader, int? shardCount = null)
     {
-        var (own, status) = (reader.ReadInt32(), (PlacementStatus)reader.ReadEnum((byte)PlacementStatus.Outdated));
-        var (awaitsRestore, clusterId) = (ReadFlag(ref reader), reader.ReadFixed64());
+        var own = reader.ReadInt32();
+        var status = (PlacementStatus)reader.ReadEnum((byte)PlacementStatus.Outdated);
+        var awaitsRestore = ReadFlag(ref reader);
+        var clusterId = reader.ReadFixed64();
         var balancer = (reader.ReadEpoch(), (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused));
         var shards = new ShardLocation[reader.ReadCount(3)];
         for (var i = 0; i < shards.Length; i++)
         {
-            var (cell, epoch) = (reader.ReadInt32(), reader.ReadEpoch());
+            var cell = reader.ReadInt32();
+            var epoch = reader.ReadEpoch();
             var source = ReadFlag(ref reader) ? new ShardLocation(reader.ReadInt32(), reader.ReadEpoch()) : null;
             shards[i] = new ShardLocation(cell, epoch, source) { ReclaimEpoch = source is null ? reader.ReadEpoch() : 0 };
         }
         var cells = new Cell[reader.ReadCount(4)];
         for (var i = 0; i < cells.Length; i++)
         {
-            var (id, state, epoch) = (
-                reader.ReadInt32(),
-                (CellState)reader.ReadEnum((byte)CellState.Removed),
-                reader.ReadEpoch()
-            );
+            var id = reader.ReadInt32();
+            var state = (CellState)reader.ReadEnum((byte)CellState.Removed);
+            var epoch = reader.ReadEpoch();
             cells[i] = new Cell(id, state, ConfigurationCodec.ReadMembers(ref reader, shards.Length, epoch))
             {
                 Incarnation = reader.ReadEpoch(),
@@ -149,7 +150,9 @@ internal static class CellCodec
 
     public static Ingest ReadIngest(ref ByteReader reader)
     {
-        var (clusterId, moveEpoch, nonce) = (reader.ReadFixed64(), reader.ReadEpoch(), reader.ReadFixed64());
+        var clusterId = reader.ReadFixed64();
+        var moveEpoch = reader.ReadEpoch();
+        var nonce = reader.ReadFixed64();
         var records = new IngestedRecord[reader.ReadCount(4)];
         for (var i = 0; i < records.Length; i++)
         {

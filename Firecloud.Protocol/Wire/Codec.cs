@@ -145,7 +145,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             return 0;
         if (frame[0] == Format)
             return Configuration.FirstEpoch;
-        var (epoch, shift) = (0UL, 0);
+        var epoch = 0UL;
+        var shift = 0;
         foreach (var nextByte in frame[HeaderLength..])
         {
             epoch |= (ulong)(nextByte & 0x7F) << shift;

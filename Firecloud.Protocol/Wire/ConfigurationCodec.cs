@@ -54,7 +54,9 @@ internal static class ConfigurationCodec
             throw new MalformedBytesException(
                 $"Configuration format {format} is not supported. This build supports format {Format}."
             );
-        var (epoch, revision, shards) = (reader.ReadEpoch(), reader.ReadEpoch(), reader.ReadInt32());
+        var epoch = reader.ReadEpoch();
+        var revision = reader.ReadEpoch();
+        var shards = reader.ReadInt32();
         try
         {
             var configuration = ReadMembers(ref reader, shards, epoch);

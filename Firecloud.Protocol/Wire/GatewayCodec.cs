@@ -49,7 +49,8 @@ internal static class GatewayCodec
 
     public static RequestBatch ReadRequests(ref ByteReader reader)
     {
-        var (gateway, serial) = (reader.ReadFixed64(), reader.ReadVarint());
+        var gateway = reader.ReadFixed64();
+        var serial = reader.ReadVarint();
         var requests = new Request[reader.ReadCount(14)];
         for (var i = 0; i < requests.Length; i++)
             requests[i] = ReadRequest(ref reader);
@@ -150,7 +151,8 @@ internal static class GatewayCodec
             throw new MalformedBytesException($"Attempt number {attempt} is out of range. It must be from 1 to {int.MaxValue}.");
         var mode = reader.ReadByte();
         var isInRange = reader.TryReadBallot(out var firstAttemptBallot) & reader.TryReadVersion(out var floor);
-        var (key, operation) = (reader.ReadKey(), ReadOperation(ref reader, out var validationError));
+        var key = reader.ReadKey();
+        var operation = ReadOperation(ref reader, out var validationError);
         validationError ??= isInRange
             ? null
             : "The request contains a ballot or a minimum version that is out of range for this cluster.";
@@ -160,10 +162,11 @@ internal static class GatewayCodec
                 : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
         var trace = (mode & HasTrace) != 0 ? reader.ReadString() : null;
         if (trace is { Length: > MaxTraceParentLength })
-            (validationError, trace) = (
-                $"The request's traceparent has {trace.Length} characters, but the limit is {MaxTraceParentLength}.",
-                null
-            );
+        {
+            validationError =
+                $"The request's traceparent has {trace.Length} characters, but the limit is {MaxTraceParentLength}.";
+            trace = null;
+        }
         return new Request(id, key, operation, (int)attempt, firstAttemptBallot, floor, (RequestMode)(mode & SupportedModes))
         {
             TraceParent = trace,
@@ -280,12 +283,14 @@ internal static class GatewayCodec
     private static Operation ReadOperation(ref ByteReader reader, out string? validationError)
     {
         var kinds = reader.ReadByte();
-        var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlags(kinds));
+        var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
+        var valueKind = ValueKindBits.FromFlags(kinds);
         if (kind is < OperationKind.Get or > OperationKind.Pull)
             throw new MalformedBytesException(
                 $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Pull}."
             );
-        var (flags, value) = (reader.ReadByte(), reader.ReadOptionalBytes());
+        var flags = reader.ReadByte();
+        var value = reader.ReadOptionalBytes();
         validationError = null;
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
@@ -388,7 +393,9 @@ internal static class GatewayCodec
         var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.SlotUnavailable);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
-        var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
+        var shard = reader.ReadShard();
+        var ballot = reader.ReadBallot();
+        var chosen = reader.ReadVersion();
         var isDone = status == ReplyStatus.Done;
         var (outcome, readVersion, delayMs) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;

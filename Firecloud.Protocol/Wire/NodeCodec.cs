@@ -74,12 +74,10 @@ internal static class NodeCodec
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
     {
         var from = reader.ReadMember();
-        var (storeId, requesterStoreId, fingerprint, clusterId) = (
-            reader.ReadFixed64(),
-            reader.ReadFixed64(),
-            reader.ReadFixed64(),
-            reader.ReadFixed64()
-        );
+        var storeId = reader.ReadFixed64();
+        var requesterStoreId = reader.ReadFixed64();
+        var fingerprint = reader.ReadFixed64();
+        var clusterId = reader.ReadFixed64();
         var flags = reader.ReadFlags(CanVote | IsDiskFull | ReplacesLostStore);
         var initialStoreIds = new ulong[reader.ReadCount(8)];
         for (var i = 0; i < initialStoreIds.Length; i++)
@@ -124,8 +122,12 @@ internal static class NodeCodec
 
     public static ConfigurationReply ReadConfiguration(ref ByteReader reader)
     {
-        var (from, clusterId, epoch) = (reader.ReadByte(), reader.ReadVarint(), reader.ReadEpoch());
-        var (shards, maxKey, maxValue) = (reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32());
+        var from = reader.ReadByte();
+        var clusterId = reader.ReadVarint();
+        var epoch = reader.ReadEpoch();
+        var shards = reader.ReadInt32();
+        var maxKey = reader.ReadInt32();
+        var maxValue = reader.ReadInt32();
         var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement);
         var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
         for (var i = 0; i < prefixes.Length; i++)
@@ -157,12 +159,10 @@ internal static class NodeCodec
     public static MemberRequest ReadMemberRequest(ref ByteReader reader)
     {
         var command = (MembershipCommand)reader.ReadEnum((byte)MembershipCommand.Move);
-        var (member, address, number, flags) = (
-            reader.ReadString(),
-            reader.ReadString(),
-            reader.ReadInt32(),
-            reader.ReadFlags(IsDryRun | IsForced)
-        );
+        var member = reader.ReadString();
+        var address = reader.ReadString();
+        var number = reader.ReadInt32();
+        var flags = reader.ReadFlags(IsDryRun | IsForced);
         return new MemberRequest(command, member, address, number, (flags & IsDryRun) != 0, (flags & IsForced) != 0);
     }
 

@@ -29,8 +29,10 @@ internal static class PublishCodec
 
     public static PublishBatch ReadBatch(ref ByteReader reader)
     {
-        var (from, id) = (reader.ReadMember(), ReadId(ref reader));
-        var (receiverBoot, followsLoss) = (reader.ReadFixed64(), reader.ReadFlags(FollowsLoss) != 0);
+        var from = reader.ReadMember();
+        var id = ReadId(ref reader);
+        var receiverBoot = reader.ReadFixed64();
+        var followsLoss = reader.ReadFlags(FollowsLoss) != 0;
         var parts = new MessagePart[reader.ReadCount(MinPartBytes)];
         for (var i = 0; i < parts.Length; i++)
         {
@@ -51,7 +53,9 @@ internal static class PublishCodec
 
     public static PublishAck ReadAck(ref ByteReader reader)
     {
-        var (from, id, receivers) = (reader.ReadMember(), ReadId(ref reader), new int[reader.ReadCount(1)]);
+        var from = reader.ReadMember();
+        var id = ReadId(ref reader);
+        var receivers = new int[reader.ReadCount(1)];
         for (var i = 0; i < receivers.Length; i++)
             receivers[i] = reader.ReadInt32();
         return new PublishAck(from, id, receivers);
@@ -98,7 +102,9 @@ internal static class PublishCodec
 
     public static SubscriptionReport ReadReport(ref ByteReader reader)
     {
-        var (from, nonce, counts) = (reader.ReadMember(), reader.ReadFixed64(), new int[reader.ReadCount(1)]);
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
+        var counts = new int[reader.ReadCount(1)];
         for (var i = 0; i < counts.Length; i++)
             counts[i] = reader.ReadInt32();
         return new(from, nonce, new SubscriptionPage(counts, ReadNames(ref reader), reader.ReadFlags(HasMore) != 0));

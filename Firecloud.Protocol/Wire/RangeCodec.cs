@@ -137,8 +137,11 @@ internal static class RangeCodec
 
     private static RangeStatistics ReadStatistics(ref ByteReader reader)
     {
-        var (lowest, highest) = (reader.ReadEpoch(), reader.ReadEpoch());
-        var (keys, expiring, flags) = (reader.ReadSigned(), reader.ReadSigned(), reader.ReadFlags(IsCurrent | HasDuplicates));
+        var lowest = reader.ReadEpoch();
+        var highest = reader.ReadEpoch();
+        var keys = reader.ReadSigned();
+        var expiring = reader.ReadSigned();
+        var flags = reader.ReadFlags(IsCurrent | HasDuplicates);
         return new(lowest, highest, keys, expiring, (flags & IsCurrent) != 0) { HasDuplicates = (flags & HasDuplicates) != 0 };
     }
 
@@ -155,7 +158,8 @@ internal static class RangeCodec
 
     public static CellRangeRequest ReadCellRequest(ref ByteReader reader)
     {
-        var (nonce, request) = (reader.ReadFixed64(), ReadRequest(ref reader));
+        var nonce = reader.ReadFixed64();
+        var request = ReadRequest(ref reader);
         var scope = new KeyInterval[reader.ReadCount(2)];
         for (var i = 0; i < scope.Length; i++)
             scope[i] = ReadInterval(ref reader);
@@ -177,11 +181,13 @@ internal static class RangeCodec
 
     public static CellRangeResponse ReadCellResponse(ref ByteReader reader)
     {
-        var (nonce, response) = (reader.ReadFixed64(), ReadResponse(ref reader));
+        var nonce = reader.ReadFixed64();
+        var response = ReadResponse(ref reader);
         var claims = new ShardClaim[reader.ReadCount(3)];
         for (var i = 0; i < claims.Length; i++)
         {
-            var (shard, role) = (reader.ReadInt32(), (ShardRole)(reader.ReadEnum((byte)ShardRole.Exporting + 1) - 1));
+            var shard = reader.ReadInt32();
+            var role = (ShardRole)(reader.ReadEnum((byte)ShardRole.Exporting + 1) - 1);
             claims[i] = new ShardClaim(shard, role, reader.ReadEpoch());
         }
         return new CellRangeResponse(nonce, response, claims);
@@ -207,8 +213,11 @@ internal static class RangeCodec
 
     public static RangePageRequest ReadPageRequest(ref ByteReader reader)
     {
-        var (from, nonce, interval) = (reader.ReadMember(), reader.ReadFixed64(), ReadInterval(ref reader));
-        var (flags, maxRecords) = (reader.ReadFlags(IsReverse | InLeafOrder | HasLeadHash), reader.ReadInt32());
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
+        var interval = ReadInterval(ref reader);
+        var flags = reader.ReadFlags(IsReverse | InLeafOrder | HasLeadHash);
+        var maxRecords = reader.ReadInt32();
         var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.Records);
         return new RangePageRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
@@ -248,7 +257,9 @@ internal static class RangeCodec
 
     public static RangePage ReadPage(ref ByteReader reader)
     {
-        var (from, epoch, nonce) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
+        var from = reader.ReadMember();
+        var epoch = reader.ReadEpoch();
+        var nonce = reader.ReadFixed64();
         var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
         var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing);
         var entries =
@@ -313,11 +324,9 @@ internal static class RangeCodec
 
     private static PageEntry ReadEntry(ref ByteReader reader)
     {
-        var (key, flags, version) = (
-            reader.ReadKey(),
-            reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask),
-            reader.ReadVersion()
-        );
+        var key = reader.ReadKey();
+        var flags = reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask);
+        var version = reader.ReadVersion();
         if (version.IsNone)
             throw new MalformedBytesException("A range page contains an entry without a version.");
         if ((flags & (HasValue | IsTombstone)) == (HasValue | IsTombstone))

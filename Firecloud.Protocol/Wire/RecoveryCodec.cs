@@ -43,11 +43,16 @@ internal static class RecoveryCodec
 
     public static RegisterIncarnationAck ReadRegisterIncarnationAck(ref ByteReader reader)
     {
-        var (from, nonce, crashVector) = (reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
+        var from = reader.ReadMember();
+        var nonce = reader.ReadFixed64();
+        var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
         var promised = new Ballot[reader.ReadCount(2)];
         var watermarks = new RecordVersion[promised.Length];
         for (var i = 0; i < promised.Length; i++)
-            (promised[i], watermarks[i]) = (reader.ReadBallot(), reader.ReadVersion());
+        {
+            promised[i] = reader.ReadBallot();
+            watermarks[i] = reader.ReadVersion();
+        }
         return new RegisterIncarnationAck(from, nonce, crashVector, promised, watermarks);
     }
 

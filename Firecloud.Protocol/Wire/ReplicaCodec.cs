@@ -35,7 +35,9 @@ internal static class ReplicaCodec
 
     public static ReplicaRequest ReadRequest(ref ByteReader reader)
     {
-        var (from, epoch, boot) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
+        var from = reader.ReadMember();
+        var epoch = reader.ReadEpoch();
+        var boot = reader.ReadFixed64();
         if (epoch == 0)
             throw new MalformedBytesException("A replica request has the invalid epoch 0.");
         var items = new ReplicaItem[reader.ReadCount(3)];
@@ -47,7 +49,10 @@ internal static class ReplicaCodec
     /// <summary>Returns true if a request contains only Confirm operations. Reading stops at the first other operation.</summary>
     public static bool HasOnlyConfirms(ref ByteReader reader)
     {
-        var (from, epoch, boot, _) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64(), reader.ReadInt32());
+        var from = reader.ReadMember();
+        var epoch = reader.ReadEpoch();
+        var boot = reader.ReadFixed64();
+        _ = reader.ReadInt32();
         while (!reader.AtEnd && reader.NextByte == (byte)ReplicaOperation.Confirm)
             ReadItem(ref reader, from, epoch, boot);
         return reader.AtEnd;
@@ -66,7 +71,9 @@ internal static class ReplicaCodec
 
     public static ReplicaResponse ReadResponse(ref ByteReader reader)
     {
-        var (from, epoch, boot) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
+        var from = reader.ReadMember();
+        var epoch = reader.ReadEpoch();
+        var boot = reader.ReadFixed64();
         var crashVector = ReadCrashVector(ref reader);
         var items = new ReplicaResponseItem[reader.ReadCount(2)];
         for (var i = 0; i < items.Length; i++)
@@ -179,7 +186,8 @@ internal static class ReplicaCodec
     private static ReplicaItem ReadItem(ref ByteReader reader, int from, uint epoch, ulong boot)
     {
         var operation = (ReplicaOperation)reader.ReadEnum((byte)ReplicaOperation.Repair);
-        var (callId, shard) = (reader.ReadVarint(), reader.ReadShard());
+        var callId = reader.ReadVarint();
+        var shard = reader.ReadShard();
         var ballot = HasBallot(operation) ? new Ballot(epoch, reader.ReadBallotRound(), from, boot) : Ballot.None;
         var key = operation == ReplicaOperation.Confirm ? default : reader.ReadKey();
         if (key.Length > 0 && key.Shard(reader.ShardCount) != shard)

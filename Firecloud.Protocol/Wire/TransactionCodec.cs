@@ -41,11 +41,9 @@ internal static class TransactionCodec
 
     private static Operation ReadFinish(ref ByteReader reader, byte[]? value)
     {
-        var (id, writes, expiresAt) = (
-            TransactionId.Read(ref reader),
-            reader.ReadFlags(1) != 0,
-            reader.ReadExpiry(out var leaseMs)
-        );
+        var id = TransactionId.Read(ref reader);
+        var writes = reader.ReadFlags(1) != 0;
+        var expiresAt = reader.ReadExpiry(out var leaseMs);
         var write = writes ? new TransactionWrite(default, default, value, ValueKind.String, expiresAt, leaseMs) : null;
         return TransactionStep.CreateFinish(id, write);
     }

@@ -58,12 +58,13 @@ internal static class WatchCodec
 
     public static ChangesResponse ReadChangesResponse(ref ByteReader reader)
     {
-        var (from, epoch, nonce, logId) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadVarint(), reader.ReadFixed64());
-        var (ageMs, after, isCaughtUp) = (
-            ReadNonNegativeInt64(ref reader),
-            ReadNonNegativeInt64(ref reader),
-            reader.ReadFlags(IsCaughtUp) != 0
-        );
+        var from = reader.ReadMember();
+        var epoch = reader.ReadEpoch();
+        var nonce = reader.ReadVarint();
+        var logId = reader.ReadFixed64();
+        var ageMs = ReadNonNegativeInt64(ref reader);
+        var after = ReadNonNegativeInt64(ref reader);
+        var isCaughtUp = reader.ReadFlags(IsCaughtUp) != 0;
         var changes = new Change[reader.ReadCount(3)];
         for (var i = 0; i < changes.Length; i++)
             changes[i] = new Change(reader.ReadKey(), reader.ReadVersion());
@@ -87,12 +88,10 @@ internal static class WatchCodec
 
     public static WatchRequest ReadWatchRequest(ref ByteReader reader)
     {
-        var (prefix, channel, after, flags) = (
-            reader.ReadBytes(),
-            reader.ReadFixed64(),
-            ReadNonNegativeInt64(ref reader),
-            reader.ReadFlags(HasToken | IsExactKey | HasFilter)
-        );
+        var prefix = reader.ReadBytes();
+        var channel = reader.ReadFixed64();
+        var after = ReadNonNegativeInt64(ref reader);
+        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter);
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var filter = (flags & HasFilter) != 0 ? ReadFilter(ref reader) : [];
         return new WatchRequest(prefix, channel, after, token) { IsExactKey = (flags & IsExactKey) != 0, Filter = filter };
@@ -127,11 +126,9 @@ internal static class WatchCodec
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
-        var (channel, upTo, flags) = (
-            reader.ReadFixed64(),
-            ReadNonNegativeInt64(ref reader),
-            reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint)
-        );
+        var channel = reader.ReadFixed64();
+        var upTo = ReadNonNegativeInt64(ref reader);
+        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint);
         var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
         if ((flags & HasFingerprint) != 0 && fingerprint == 0)
             throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
@@ -195,11 +192,9 @@ internal static class WatchCodec
 
     private static WatchedState ReadState(ref ByteReader reader)
     {
-        var (key, flags, version) = (
-            reader.ReadKey(),
-            reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | ValueKindBits.Mask),
-            reader.ReadVersion()
-        );
+        var key = reader.ReadKey();
+        var flags = reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | ValueKindBits.Mask);
+        var version = reader.ReadVersion();
         var allowedFlags =
             version.IsNone ? 0
             : (flags & Exists) == 0 ? HasExpired

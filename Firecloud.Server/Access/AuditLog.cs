@@ -69,7 +69,8 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
             status < 400 ? AuditWriter.Ran
             : status == 504 ? AuditWriter.MayHaveRun
             : AuditWriter.WasRefused;
-        var (name, source) = (user?.Name ?? Nobody, user is null ? ConnectionLimiter.NormalizeAddress(clientAddress) : null);
+        var name = user?.Name ?? Nobody;
+        var source = user is null ? ConnectionLimiter.NormalizeAddress(clientAddress) : null;
         if (outcome == AuditWriter.WasRefused && !_writer.AdmitRefusal(name, clientAddress, source))
             return;
         log.Info(

@@ -21,7 +21,11 @@ internal sealed class ServerTls : IDisposable
     private volatile ClientTrust? _clients;
     private IDisposable? _registration;
 
-    private ServerTls(SecuritySettings settings) => (_certificate, _clients) = (ReadCertificate(settings), ReadTrust(settings));
+    private ServerTls(SecuritySettings settings)
+    {
+        _certificate = ReadCertificate(settings);
+        _clients = ReadTrust(settings);
+    }
 
     /// <summary>Gets the server certificate with its key and its intermediate certificates.</summary>
     public SslStreamCertificateContext Certificate => _certificate;
@@ -80,7 +84,9 @@ internal sealed class ServerTls : IDisposable
     private Action PrepareReload(SecuritySettings settings, Action<TlsStatus> onLoaded)
     {
         using var next = new ServerTls(settings);
-        var (certificate, clients, status) = (next.Certificate, next.Clients, next.Status);
+        var certificate = next.Certificate;
+        var clients = next.Clients;
+        var status = next.Status;
         // Reject an expired certificate only if the current one is still valid. Otherwise, an expiry would block the reload of
         // other credentials.
         if (GetExpiry(certificate) < TlsFiles.Now && GetExpiry(_certificate) >= TlsFiles.Now)
@@ -91,7 +97,8 @@ internal sealed class ServerTls : IDisposable
         }
         return () =>
         {
-            (_certificate, _clients) = (certificate, clients);
+            _certificate = certificate;
+            _clients = clients;
             onLoaded(status);
         };
     }

@@ -149,7 +149,8 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         await using var registration = stopping.Register(timer.Dispose);
         while (await timer.WaitForNextTickAsync(CancellationToken.None))
         {
-            var (trust, now) = (tls.Clients!, TlsFiles.Now);
+            var trust = tls.Clients!;
+            var now = TlsFiles.Now;
             var stale = _sessions.Where(session => session.Value.Trust != trust || session.Value.ValidUntil < now);
             // Validation is expensive, so each distinct chain is validated once for all of its sessions.
             foreach (var sessions in stale.GroupBy(session => session.Value.Pem))

@@ -42,7 +42,11 @@ internal sealed class UserRegistry
 
     /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
-    public UserRegistry(UserTable users, TimeProvider time) => (_users, _time) = (users, time);
+    public UserRegistry(UserTable users, TimeProvider time)
+    {
+        _users = users;
+        _time = time;
+    }
 
     /// <summary>True if at least one user is configured.</summary>
     public bool HasUsers => _users.ByName.Count > 0;

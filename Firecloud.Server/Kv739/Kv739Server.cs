@@ -60,7 +60,9 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
     {
-        (_system, _node, _time) = (system, node, system.Time());
+        _system = system;
+        _node = node;
+        _time = system.Time();
         _audit = new AuditLog(node.Settings.Security.Audit, Logging.GetLogger(system, "kv739"), _time);
         _cleanupTimer = _time.CreateTimer(_ => RemoveExpiredClaims(), null, CleanupInterval, CleanupInterval);
     }

@@ -200,20 +200,24 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     public void ChangeUser(string? user)
     {
         LeaveDebt();
-        (User, Flow, _debt) = (user, new Flow(user ?? _anonymousName), user is null ? TimeSpan.Zero : budget.TakeDebt(user));
+        User = user;
+        Flow = new Flow(user ?? _anonymousName);
+        _debt = user is null ? TimeSpan.Zero : budget.TakeDebt(user);
     }
 
     /// <summary>Stops charging the client, and closes its connection. Any thread may call this method.</summary>
     public void Evict()
     {
-        (_isEvicted, _isClosed) = (true, true);
+        _isEvicted = true;
+        _isClosed = true;
         ThreadPool.UnsafeQueueUserWorkItem(static account => account.OnEvicted?.Invoke(), this, preferLocal: false);
     }
 
     /// <summary>Releases a closed client's memory, and passes outstanding throttling to its user's next connections.</summary>
     public void Close()
     {
-        (_isClosed, OnEvicted) = (true, null); // A remaining reference to the account must not keep the connection alive.
+        _isClosed = true;
+        OnEvicted = null; // A remaining reference to the account must not keep the connection alive.
         budget.Memory.Update(this);
         Reservation.Close();
         LeaveDebt();
@@ -225,7 +229,11 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
         var overhead = TimeSpan.FromTicks(Math.Max(0, _overheadNanoseconds) / TimeSpan.NanosecondsPerTick);
         if (User is not null)
             budget.AddDebt(User, _debt + overhead + (inline < FairWorkQueue.MaxPause ? inline : FairWorkQueue.MaxPause));
-        (_used, _usedInline, _debt, _lastTurn, _overheadNanoseconds) = (TimeSpan.Zero, TimeSpan.Zero, TimeSpan.Zero, default, 0);
+        _used = TimeSpan.Zero;
+        _usedInline = TimeSpan.Zero;
+        _debt = TimeSpan.Zero;
+        _lastTurn = default;
+        _overheadNanoseconds = 0;
     }
 
     private async Task TakeEmptyTurnsAsync()
@@ -239,7 +247,9 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         var queuedAt = Stopwatch.GetTimestamp();
         var turn = budget.Work.TakeTurn(Flow, _used + Slice, _usedInline, canRefuse ? IsObsolete : null);
-        (_lastTurn, _used, _usedInline) = ((turn, _usedInline), TimeSpan.Zero, TimeSpan.Zero);
+        _lastTurn = (turn, _usedInline);
+        _used = TimeSpan.Zero;
+        _usedInline = TimeSpan.Zero;
         return turn;
 
         bool IsObsolete() => ReadsStopped.IsCancellationRequested || Stopwatch.GetElapsedTime(queuedAt) > budget.Timeout;

@@ -139,7 +139,8 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
                 _slotsByUser[user] = own = [];
             own.Add(slot);
             _clients++;
-            (slot.IsUnauthenticated, slot.User) = (false, user);
+            slot.IsUnauthenticated = false;
+            slot.User = user;
             _unauthenticated.Remove(slot);
             return true;
         }
@@ -210,7 +211,8 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
 
     private ConnectionSlot? AddUnauthenticated(ConnectionSlot slot, long nowMs)
     {
-        (slot.IsUnauthenticated, slot.UnauthenticatedSinceMs) = (true, nowMs);
+        slot.IsUnauthenticated = true;
+        slot.UnauthenticatedSinceMs = nowMs;
         _unauthenticated.Add(slot);
         if (_unauthenticated.Count <= limits.Unauthenticated)
             return null;

@@ -107,16 +107,23 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
     // Returns the principal to serve next, or null if no principal's next request can be granted. Also removes empty queues.
     private string? SelectPrincipal()
     {
-        var (selected, lowest) = ((string?)null, (long.MaxValue, long.MaxValue));
+        string? selected = null;
+        var lowest = (long.MaxValue, long.MaxValue);
         foreach (var (principal, queue) in _waiting)
         {
-            var (waiters, held) = (queue.Waiters, _held.GetValueOrDefault(principal));
+            var waiters = queue.Waiters;
+            var held = _held.GetValueOrDefault(principal);
             while (waiters.Count > 0 && waiters.Peek().Task.IsCanceled)
                 waiters.TryDequeue(out _);
             if (waiters.Count == 0)
+            {
                 _waiting.Remove(principal);
+            }
             else if ((held, queue.Turn).CompareTo(lowest) < 0 && fits(waiters.Peek().Amount, held, capacity - _used))
-                (selected, lowest) = (principal, (held, queue.Turn));
+            {
+                selected = principal;
+                lowest = (held, queue.Turn);
+            }
         }
         return selected;
     }

@@ -125,7 +125,8 @@ internal sealed class FairWorkQueue : IDisposable
     {
         lock (_turns)
         {
-            (worker.Principal, worker.IsLong) = (null, false);
+            worker.Principal = null;
+            worker.IsLong = false;
             if (Stopwatch.GetElapsedTime(_sweptAt) > SweepInterval)
             {
                 _sweptAt = Stopwatch.GetTimestamp();

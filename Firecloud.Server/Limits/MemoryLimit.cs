@@ -46,7 +46,8 @@ internal sealed class MemoryLimit(long limit)
     // connection when it logs in as another user.
     private void Recharge(ClientAccount account)
     {
-        var (name, bytes) = ((account.User, account.Address), account.Usage / GranularityBytes * GranularityBytes);
+        var name = (account.User, account.Address);
+        var bytes = account.Usage / GranularityBytes * GranularityBytes;
         if (_charges.Remove(account, out var previous))
         {
             previous.Group.Bytes -= previous.Bytes;

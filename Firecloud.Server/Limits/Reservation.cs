@@ -33,7 +33,8 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
     /// <summary>Grows the reservation to the given total without waiting. Returns false if the pool cannot grant it.</summary>
     public bool TryGrowTo(long total)
     {
-        var (principal, missing) = (account.Flow.Principal, Math.Max(0, total - Amount));
+        var principal = account.Flow.Principal;
+        var missing = Math.Max(0, total - Amount);
         return pool.TryAcquire(principal, missing) && Hold(principal, missing);
     }
 
@@ -106,7 +107,8 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
     {
         lock (_lock)
         {
-            (_principal, Amount) = (principal, Amount + amount);
+            _principal = principal;
+            Amount += amount;
             if (_isClosed)
                 Release();
             return !_isClosed;

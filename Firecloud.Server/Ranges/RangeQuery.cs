@@ -34,7 +34,8 @@ internal sealed record RangeQuery
     /// <returns>An error message, or null if the options are valid.</returns>
     public string? Validate(long defaultLimit, long maxLimit, out KeyInterval remaining, out long limit)
     {
-        (remaining, limit) = (Interval, defaultLimit);
+        remaining = Interval;
+        limit = defaultLimit;
         if (Prefix is not null && (Start ?? End) is not null)
             return "A range cannot have both a prefix and a start or end. Specify either the prefix or the bounds.";
         if (remaining.ValidationError is { } error)

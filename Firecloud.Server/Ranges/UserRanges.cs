@@ -87,7 +87,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
     {
-        var (entries, shards) = (new List<RangeEntry>(), node.Configuration.Shards);
+        var entries = new List<RangeEntry>();
+        var shards = node.Configuration.Shards;
         var responses = GetMaxResponses(count) + ExtraLeafResponses;
         for (var remaining = LeafOrder.GetInterval(first, end); remaining is not null; responses--)
         {
@@ -115,9 +116,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<(long Count, KeyInterval? Remaining)> CountAsync(KeyInterval interval, long limit, bool isReverse)
     {
-        var (count, remaining) = (0L, default(KeyInterval));
+        var count = 0L;
+        KeyInterval? remaining = null;
         await foreach (var page in ReadPagesAsync(interval, limit, isReverse))
-            (count, remaining) = (count + page.Entries.Count, page.Remaining);
+        {
+            count += page.Entries.Count;
+            remaining = page.Remaining;
+        }
         return (count, remaining);
     }
 
@@ -177,7 +182,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         {
             var page = await ReadPageAsync(remaining, Math.Min(limit, maxPageKeys), isReverse, withValues);
             yield return page;
-            (remaining, limit) = (page.Remaining, limit - page.Entries.Count);
+            remaining = page.Remaining;
+            limit -= page.Entries.Count;
         }
     }
 

@@ -42,7 +42,9 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
 
     public ClusterStatusPoller(FirecloudNode node, NodeCalls members, TimeProvider time)
     {
-        (_node, _members, _time) = (node, members, time);
+        _node = node;
+        _members = members;
+        _time = time;
         _localPolling = PollLocalNodeAsync();
     }
 

@@ -33,13 +33,17 @@ internal static class HealthEndpoints
     public static void Map(WebApplication app, FirecloudNode node, TimeProvider time)
     {
         // The probes need no authentication, so cache the status to limit the load to two status requests per second.
-        var (cachedAtMs, cachedStatus) = (long.MinValue / 2, Task.FromResult<NodeStatus>(null!));
+        var cachedAtMs = long.MinValue / 2;
+        var cachedStatus = Task.FromResult<NodeStatus>(null!);
         Task<NodeStatus> GetCachedStatusAsync()
         {
             lock (app)
             {
                 if (time.MonotonicMs() - cachedAtMs >= CacheDurationMs)
-                    (cachedAtMs, cachedStatus) = (time.MonotonicMs(), node.StatusAsync(StatusTimeout));
+                {
+                    cachedAtMs = time.MonotonicMs();
+                    cachedStatus = node.StatusAsync(StatusTimeout);
+                }
                 return cachedStatus;
             }
         }
@@ -57,12 +61,14 @@ internal static class HealthEndpoints
 
     private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, ReadinessGate? readiness)
     {
-        var (isHealthy, body) = (false, "The node is not responding.");
+        var isHealthy = false;
+        var body = "The node is not responding.";
         try
         {
             var status = await statusTask;
             var obstacle = readiness?.GetObstacle(status);
-            (isHealthy, body) = (obstacle is null, obstacle ?? (readiness is null ? "ok" : DescribeServing(status)));
+            isHealthy = obstacle is null;
+            body = obstacle ?? (readiness is null ? "ok" : DescribeServing(status));
         }
         catch (AskTimeoutException)
         {

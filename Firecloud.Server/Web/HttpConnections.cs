@@ -109,8 +109,10 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     {
         lock (_lock)
         {
-            (connection.UserName, connection.LastUsed) = (user.Name, ++_clock);
-            (connection.IsBusy, connection.IsWriting) = (isBusy, false);
+            connection.UserName = user.Name;
+            connection.LastUsed = ++_clock;
+            connection.IsBusy = isBusy;
+            connection.IsWriting = false;
         }
     }
 

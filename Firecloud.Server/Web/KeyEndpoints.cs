@@ -31,7 +31,11 @@ internal sealed class KeyEndpoints
     private readonly StoreOperations _store;
     private readonly FirecloudNode _node;
 
-    private KeyEndpoints(StoreOperations store, FirecloudNode node) => (_store, _node) = (store, node);
+    private KeyEndpoints(StoreOperations store, FirecloudNode node)
+    {
+        _store = store;
+        _node = node;
+    }
 
     private delegate Task KeyHandler(HttpContext context, byte[] key, Preconditions preconditions);
 
@@ -99,7 +103,8 @@ internal sealed class KeyEndpoints
         var isPaged = (limit ?? cursor) is not null;
         var expectedBytes = key.Length + Math.Max(LargeValueSizes.MinBytes, _node.LargeValues.Get(new Key(key)));
         var maxBytes = key.Length + Math.Max(_node.Settings.Limits.MaxValueBytes, isPaged ? CollectionReader.MaxChunkBytes : 0);
-        var (account, store) = (RequestAccount.Of(context), GetStore(context));
+        var account = RequestAccount.Of(context);
+        var store = GetStore(context);
         return account.ReadAsync(expectedBytes, maxBytes, async () =>
         {
             var state = await store.CallAsync(key, ClientOperations.Get, result => result, context.RequestAborted);

@@ -41,7 +41,8 @@ internal static class MemberEndpoints
         RequestAccount.Of(context).BeginWrite();
         try
         {
-            var (user, address) = (WebAccess.GetUser(context), context.Connection.RemoteIpAddress);
+            var user = WebAccess.GetUser(context);
+            var address = context.Connection.RemoteIpAddress;
             await WriteReplyAsync(context, await node.ExecuteMembershipCommandAsync(request, CommandTimeout, user, address));
         }
         catch (AskTimeoutException)
@@ -85,7 +86,8 @@ internal static class MemberEndpoints
             var json = await JsonNode.ParseAsync(context.Request.Body, cancellationToken: context.RequestAborted);
             if (json?.AsObject().Select(field => field.Key).Except(Fields).FirstOrDefault() is { } unknown)
                 return (null, QueryParameters.DescribeUnknown("field", unknown, Fields));
-            var (oldAddress, newAddress) = ((string?)json?["old"] ?? "", (string?)json?["new"] ?? "");
+            var oldAddress = (string?)json?["old"] ?? "";
+            var newAddress = (string?)json?["new"] ?? "";
             var votes = (int?)json?["votes"] ?? 1;
             MemberRequest? request = (string?)json?["action"] switch
             {

@@ -29,7 +29,8 @@ internal sealed class NodeMetrics : IDisposable
 
     public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
-        (_node, _time) = (node, time);
+        _node = node;
+        _time = time;
         _meter = new Meter(new MeterOptions(NodeTelemetry.Name) { Scope = this });
         AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
         AddGauge(
@@ -297,7 +298,10 @@ internal sealed class NodeMetrics : IDisposable
             return;
         var status = await TryGetStatusAsync();
         lock (_lock)
-            (_status, _statusTimeMs) = (status, _time.MonotonicMs());
+        {
+            _status = status;
+            _statusTimeMs = _time.MonotonicMs();
+        }
     }
 
     // These metrics report no values until the cluster has a spare node or a second cell (replica group).

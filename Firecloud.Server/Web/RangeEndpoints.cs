@@ -46,8 +46,11 @@ internal sealed class RangeEndpoints(FirecloudNode node)
             context.Request,
             ["prefix", "start", "end", "reverse", "limit", "values", "count", "cursor"]
         );
-        var (query, withValues, isCount) = (CreateQuery(parameters), parameters.ReadFlag("values"), parameters.ReadFlag("count"));
-        var (defaultLimit, maxLimit) = isCount ? (UserRanges.NoLimit, UserRanges.NoLimit) : (DefaultKeysPerPage, MaxKeysPerPage);
+        var query = CreateQuery(parameters);
+        var withValues = parameters.ReadFlag("values");
+        var isCount = parameters.ReadFlag("count");
+        var defaultLimit = isCount ? UserRanges.NoLimit : DefaultKeysPerPage;
+        var maxLimit = isCount ? UserRanges.NoLimit : MaxKeysPerPage;
         var invalid = query.Validate(defaultLimit, maxLimit, out var interval, out var limit);
         var conflict = withValues && isCount ? "A count has no values. Specify either 'values' or 'count'." : null;
         var preconditions = new Preconditions(context.Request);
@@ -103,11 +106,14 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     )
     {
         var account = RequestAccount.Of(context);
-        var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
+        var entries = new List<RangeEntry>();
+        var valueBytes = 0L;
+        KeyInterval? remaining = null;
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);
-            (valueBytes, remaining) = (valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0), page.Remaining);
+            valueBytes = valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0);
+            remaining = page.Remaining;
             if (!account.TryCoverResponse(valueBytes + entries.Sum(e => e.Key.Length)))
                 return false;
             if (valueBytes >= MaxPageBytes)
@@ -134,7 +140,8 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     public async Task DeleteAsync(HttpContext context)
     {
         var parameters = new QueryParameters(context.Request, "prefix", "limit", "cursor");
-        var (query, ranges) = (CreateQuery(parameters), GetRanges(context));
+        var query = CreateQuery(parameters);
+        var ranges = GetRanges(context);
         var invalid = query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit);
         var misuse = query.Prefix is null ? $"The key or prefix is missing. Use {Path}/KEY or {Path}?prefix=PREFIX." : null;
         if ((parameters.Error ?? misuse ?? invalid) is { } error)

@@ -39,7 +39,8 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     /// <summary>Runs a request with an account. This middleware must follow <see cref="WebAccess"/>.</summary>
     public static async Task RunAsync(HttpContext context, RequestDelegate next, HttpConnections connections, ClientBudget budget)
     {
-        var (user, connection) = (WebAccess.GetUser(context), context.Features.GetRequiredFeature<HttpConnection>());
+        var user = WebAccess.GetUser(context);
+        var connection = context.Features.GetRequiredFeature<HttpConnection>();
         var client = new ClientAccount(budget, connection.Address, user.Name) { Terminated = context.RequestAborted };
         var account = new RequestAccount(client, connections, connection);
         context.Features.Set(account);

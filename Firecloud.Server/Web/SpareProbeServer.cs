@@ -17,7 +17,11 @@ internal sealed class SpareProbeServer : IAsyncDisposable
     private readonly WebApplication _app;
     private readonly ServerTls? _tls;
 
-    private SpareProbeServer(WebApplication app, ServerTls? tls) => (_app, _tls) = (app, tls);
+    private SpareProbeServer(WebApplication app, ServerTls? tls)
+    {
+        _app = app;
+        _tls = tls;
+    }
 
     /// <summary>Starts the server, or returns null if <c>firecloud.http.listen</c> is not set.</summary>
     /// <exception cref="ConfigurationException">
@@ -27,7 +31,8 @@ internal sealed class SpareProbeServer : IAsyncDisposable
     {
         if (settings.Http is not { } listen)
             return null;
-        var (address, tls) = (await listen.ResolveAsync(), ServerTls.LoadAndFollow(reloader, onLoaded: _ => { }));
+        var address = await listen.ResolveAsync();
+        var tls = ServerTls.LoadAndFollow(reloader, onLoaded: _ => { });
         var connections = new HttpConnections(WebServer.MaxConnections, settings.HttpPeerTimeoutMs);
         var app = WebListener.CreateBuilder(settings, address, connections, tls, onCertificateRejected: _ => { }).Build();
         app.Run(RespondAsync);

@@ -110,7 +110,8 @@ internal static class StatusChanges
 
     private static IEnumerable<(string, bool)> DescribeOtherChanges(NodeStatus before, NodeStatus after)
     {
-        var (previous, current) = (before.Members.FirstOrDefault(m => m.Master), after.Members.FirstOrDefault(m => m.Master));
+        var previous = before.Members.FirstOrDefault(m => m.Master);
+        var current = after.Members.FirstOrDefault(m => m.Master);
         if (current is not null && previous?.Address != current.Address)
             yield return ($"{current.Address} became the master.", false);
         if (before.Change is null != after.Change is null)

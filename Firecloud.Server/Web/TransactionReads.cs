@@ -23,7 +23,8 @@ internal sealed class TransactionReads(Func<long, bool> tryCharge)
         lock (_sizes)
         {
             var bytes = result.Value?.Length ?? 0;
-            (Bytes, _sizes[key]) = (Bytes + bytes - _sizes.GetValueOrDefault(key), bytes);
+            Bytes = Bytes + bytes - _sizes.GetValueOrDefault(key);
+            _sizes[key] = bytes;
             HasLostValue = HasLostValue || !tryCharge(Bytes);
             return HasLostValue && result.Value is not null ? result with { Value = [] } : result;
         }

@@ -50,7 +50,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         }
         var user = WebAccess.GetUser(context);
         var written = GetWrittenKeys(txn.ThenOperations.Concat(txn.ElseOperations));
-        var (mayWrite, outcome) = (written.Length > 0, AuditWriter.WasRefused);
+        var mayWrite = written.Length > 0;
+        var outcome = AuditWriter.WasRefused;
         var isAudited = mayWrite && audit.Includes(isAdmin: false);
         if (isAudited)
             await audit.Output.WaitForAuditBacklogAsync(context.RequestAborted);
@@ -85,7 +86,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             try
             {
                 var result = await RunAsync(context, txn, bodyBytes, size);
-                (outcome, written) = (AuditWriter.Ran, GetWrittenKeys(txn.GetBranch(result.Succeeded)));
+                outcome = AuditWriter.Ran;
+                written = GetWrittenKeys(txn.GetBranch(result.Succeeded));
                 return result;
             }
             catch (Exception e)
@@ -114,7 +116,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     {
         using var body = new MemoryStream((int)(context.Request.ContentLength ?? 0));
         await context.Request.Body.CopyToAsync(body, context.RequestAborted);
-        var (txn, error) = (default(Txn), default(string));
+        Txn? txn = null;
+        string? error = null;
         var cost = TimeSpan.FromTicks(body.Length * NanosecondsPerBodyByte / TimeSpan.NanosecondsPerTick);
         var account = RequestAccount.Of(context);
         await account.RunStepAsync(cost, () =>
@@ -135,7 +138,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     // Authorizes both the success and the failure branch up front, because the branch is chosen only after the keys are locked.
     private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite)
     {
-        var (user, required) = (WebAccess.GetUser(context), mayWrite ? AccessLevel.Write : AccessLevel.Read);
+        var user = WebAccess.GetUser(context);
+        var required = mayWrite ? AccessLevel.Write : AccessLevel.Read;
         if (AccessPolicy.Authorize(user, required) != AccessDecision.Allowed)
         {
             await access.DenyAsync(context, required);
@@ -170,10 +174,12 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     // reservation. It therefore never commits without enough memory for its response.
     private async Task<TxnResult> RunAsync(HttpContext context, Txn txn, long bodyBytes, TxnSize reserved)
     {
-        var (account, limits) = (RequestAccount.Of(context), node.Settings.Limits);
+        var account = RequestAccount.Of(context);
+        var limits = node.Settings.Limits;
         var mayLock = AccessPolicy.Authorize(WebAccess.GetUser(context), AccessLevel.Write) == AccessDecision.Allowed;
         var maxReadBytes = reserved.ReadBytes;
-        var (reads, hasOutgrown) = (new TransactionReads(bytes => bytes <= maxReadBytes), false);
+        var reads = new TransactionReads(bytes => bytes <= maxReadBytes);
+        var hasOutgrown = false;
         try
         {
             var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit);

@@ -40,8 +40,12 @@ internal sealed class WatchEndpoint
     private readonly FairQuota _watchQuota = new(MaxConcurrentWatches);
     private readonly UserPrefixQuota _prefixes = new(MaxPrefixes);
 
-    private WatchEndpoint(StoreOperations store, ClientWarnings failures, CancellationToken stopping) =>
-        (_store, _failures, _stopping) = (store, failures, stopping);
+    private WatchEndpoint(StoreOperations store, ClientWarnings failures, CancellationToken stopping)
+    {
+        _store = store;
+        _failures = failures;
+        _stopping = stopping;
+    }
 
     public static void Map(WebApplication app, StoreOperations store, ClientWarnings failures, CancellationToken stopping) =>
         app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(store, failures, stopping).ServeAsync);
@@ -58,8 +62,10 @@ internal sealed class WatchEndpoint
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, invalid);
             return;
         }
-        var (user, query) = (WebAccess.GetUser(context), context.Request.Query);
-        var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
+        var user = WebAccess.GetUser(context);
+        var query = context.Request.Query;
+        var requester = new Requester(user.Name, null, IsTrusted: false);
+        var prefix = query["prefix"].ToString();
         if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
         {
             await JsonResponses.WriteErrorAsync(
@@ -91,7 +97,8 @@ internal sealed class WatchEndpoint
             ? lastEventId
             : context.Request.Query["after"].ToString();
         using var cancellation = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
-        var (account, keepAliveAtMs) = (RequestAccount.Of(context), 0L);
+        var account = RequestAccount.Of(context);
+        var keepAliveAtMs = 0L;
         var options = new WatchOptions
         {
             OnlyChanges = onlyChanges,

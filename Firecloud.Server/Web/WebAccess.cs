@@ -272,14 +272,16 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
 
     private static bool TryDecodeCredentials(string text, out string name, out byte[] password)
     {
-        (name, password) = ("", []);
+        name = "";
+        password = [];
         var bytes = new byte[text.Length];
         if (
             !Convert.TryFromBase64String(text, bytes, out var length)
             || bytes.AsSpan(0, length).IndexOf((byte)':') is not (>= 0 and var end)
         )
             return false;
-        (name, password) = (Encoding.UTF8.GetString(bytes, 0, end), bytes[(end + 1)..length]);
+        name = Encoding.UTF8.GetString(bytes, 0, end);
+        password = bytes[(end + 1)..length];
         return true;
     }
 }

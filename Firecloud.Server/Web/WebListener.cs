@@ -40,14 +40,20 @@ internal static class WebListener
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>().AddLogging();
         builder
             .WebHost.UseKestrelCore()
-            .UseSockets(options => (options.MaxReadBufferSize, options.MaxWriteBufferSize) = (ReadBufferBytes, WriteBufferBytes))
+            .UseSockets(options =>
+            {
+                options.MaxReadBufferSize = ReadBufferBytes;
+                options.MaxWriteBufferSize = WriteBufferBytes;
+            })
             .UseKestrelHttpsConfiguration()
             .ConfigureKestrel(options =>
             {
                 options.AddServerHeader = false;
                 options.Limits.MaxRequestBodySize = Math.Max(settings.Limits.MaxValueBytes, 10_000);
-                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
-                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
+                options.Limits.MinRequestBodyDataRate = MinTransferRate;
+                options.Limits.MinResponseDataRate = MinTransferRate;
+                options.Limits.KeepAliveTimeout = IdleTimeout;
+                options.Limits.RequestHeadersTimeout = IdleTimeout;
                 options.Listen(address, listen =>
                 {
                     listen.Protocols = HttpProtocols.Http1;

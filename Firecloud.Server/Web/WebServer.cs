@@ -37,10 +37,8 @@ internal sealed class WebServer : IAsyncDisposable
     private WebServer(ActorSystem system, FirecloudNode node, UserRegistry users, IPEndPoint address, ServerTls? tls)
     {
         var store = StoreOperations.ForLocalNode(system);
-        (_statusPoller, _metrics) = (
-            new ClusterStatusPoller(node, store.Nodes, store.Time),
-            new NodeMetrics(node, system.Time())
-        );
+        _statusPoller = new ClusterStatusPoller(node, store.Nodes, store.Time);
+        _metrics = new NodeMetrics(node, system.Time());
         _tls = tls;
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());

@@ -50,7 +50,9 @@ internal static class PackedRecord
     {
         if (!IsBlindPut(reader.NextByte))
             return RecordCodec.ReadMetadata(ref reader, key);
-        var (isUnaccepted, version, _) = (IsUnaccepted(reader.ReadByte()), reader.ReadVersion(), reader.ReadRequestId());
+        var isUnaccepted = IsUnaccepted(reader.ReadByte());
+        var version = reader.ReadVersion();
+        _ = reader.ReadRequestId();
         var value = reader.ReadSpan();
         var digest = MerkleTree.ComputeDigest(key, version, value, ValueKind.String, isTombstone: false, expiresAt: 0);
         return new RecordMetadata(version, digest)

@@ -142,12 +142,16 @@ internal sealed class RecordHeap
     {
         if (_garbageUnits <= _allocatedUnits / 4 || _garbageUnits < 1 << SegmentBits)
             return 0;
-        var (sparse, maxUnused) = (0, 0);
+        var sparse = 0;
+        var maxUnused = 0;
         for (var i = 1; i < _segments.Count; i++)
         {
             var unused = _segments[i].AllocatedUnits - _segments[i].LiveUnits;
             if (i != _currentSegment && unused > maxUnused)
-                (sparse, maxUnused) = (i, unused);
+            {
+                sparse = i;
+                maxUnused = unused;
+            }
         }
         return sparse;
     }
@@ -246,7 +250,8 @@ internal sealed class RecordHeap
         // increase its allocation budget.
         var isFullSize = bytes == UnitBytes << SegmentBits;
         var buffer = _spareArray?.Length == bytes ? _spareArray : GC.AllocateUninitializedArray<byte>(bytes, pinned: isFullSize);
-        (_segments[_currentSegment], _spareArray) = (new Segment(buffer), null);
+        _segments[_currentSegment] = new Segment(buffer);
+        _spareArray = null;
     }
 
     private sealed class Segment(byte[] bytes)

@@ -69,11 +69,15 @@ internal sealed class SortedKeySet
     // Returns the position at which the key is stored or would be inserted. The index may equal the block's count.
     private (int Block, int Index) FindFirstAtOrAfter(ReadOnlySpan<byte> key)
     {
-        var (low, high) = (0, _blocks.Count - 1);
+        var low = 0;
+        var high = _blocks.Count - 1;
         while (low < high)
         {
             var middle = (low + high + 1) / 2;
-            (low, high) = _blocks[middle][0].SequenceCompareTo(key) <= 0 ? (middle, high) : (low, middle - 1);
+            if (_blocks[middle][0].SequenceCompareTo(key) <= 0)
+                low = middle;
+            else
+                high = middle - 1;
         }
         return (low, _blocks[low].CountBefore(key));
     }
@@ -91,11 +95,15 @@ internal sealed class SortedKeySet
 
         public int CountBefore(ReadOnlySpan<byte> key)
         {
-            var (low, high) = (0, Count);
+            var low = 0;
+            var high = Count;
             while (low < high)
             {
                 var middle = (low + high) / 2;
-                (low, high) = this[middle].SequenceCompareTo(key) < 0 ? (middle + 1, high) : (low, middle);
+                if (this[middle].SequenceCompareTo(key) < 0)
+                    low = middle + 1;
+                else
+                    high = middle;
             }
             return low;
         }
@@ -113,7 +121,8 @@ internal sealed class SortedKeySet
 
         public void RemoveAt(int index)
         {
-            var (start, end) = (_offsets[index], _offsets[index + 1]);
+            var start = _offsets[index];
+            var end = _offsets[index + 1];
             _bytes.AsSpan(end..Length).CopyTo(_bytes.AsSpan(start));
             for (var i = index + 1; i < Count; i++)
                 _offsets[i] = _offsets[i + 1] - (end - start);

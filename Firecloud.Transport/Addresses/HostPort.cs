@@ -17,7 +17,8 @@ internal static class HostPort
     public static string? ParseOrGetError(string text, out string host, out int port, int minPort = 1)
     {
         var colon = text.LastIndexOf(':');
-        (host, port) = (colon > 0 ? text[..colon].ToLowerInvariant() : "", 0);
+        host = colon > 0 ? text[..colon].ToLowerInvariant() : "";
+        port = 0;
         if (text.Contains("://", StringComparison.Ordinal))
             return $"'{text}' is not a valid address. Use the form host:port, without a scheme.";
         if (colon <= 0)

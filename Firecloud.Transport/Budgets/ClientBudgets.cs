@@ -102,7 +102,8 @@ internal sealed class ClientBudgets(long limitBytes)
     /// </returns>
     public bool TryReserve(ClientGroup group, long bytes)
     {
-        var (totalBytes, groupBytes) = (Interlocked.Add(ref _bytes, bytes), group.Add(bytes));
+        var totalBytes = Interlocked.Add(ref _bytes, bytes);
+        var groupBytes = group.Add(bytes);
         if (totalBytes <= limitBytes || groupBytes <= FairShareBytes)
             return true;
         Release(group, bytes);

@@ -96,7 +96,9 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     public void OnPersistentCongestion()
     {
         Bytes = MinBytes;
-        (_credit, _acked, _lost) = (0, 0, 0);
+        _credit = 0;
+        _acked = 0;
+        _lost = 0;
     }
 
     private void EndRound(long nowUs)
@@ -108,8 +110,11 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
         {
             // Reduce the window in proportion to the loss rate, by a factor between 0.5 (NewReno) and 0.7 (CUBIC).
             Bytes = Math.Max(MinBytes, Bytes * Math.Clamp(100 - (100 * _lost / total), 50, 70) / 100);
-            (_slowStartThresholdBytes, _recoveryStartUs, _credit) = (Bytes, nowUs, 0);
+            _slowStartThresholdBytes = Bytes;
+            _recoveryStartUs = nowUs;
+            _credit = 0;
         }
-        (_acked, _lost) = (0, 0);
+        _acked = 0;
+        _lost = 0;
     }
 }

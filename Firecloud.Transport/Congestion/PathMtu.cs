@@ -96,13 +96,21 @@ internal sealed class PathMtu(int maxSize)
     public void OnAcked(int size, bool isProbe, long nowUs)
     {
         if (size >= _minLostSize)
-            (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
+        {
+            _consecutiveLargeLosses = 0;
+            _minLostSize = int.MaxValue;
+            _smallerAcked = false;
+        }
         else
+        {
             _smallerAcked = true;
+        }
         // Only the acknowledgement of the current probe raises the path MTU. A probe sent before the last path change is ignored.
         if (!isProbe || size != _inFlightProbeSize)
             return;
-        (_inFlightProbeSize, _probesLost, Size) = (0, 0, size);
+        _inFlightProbeSize = 0;
+        _probesLost = 0;
+        Size = size;
         EndSearch(nowUs);
     }
 
@@ -119,7 +127,8 @@ internal sealed class PathMtu(int maxSize)
             _inFlightProbeSize = 0;
             if (++_probesLost < MaxProbes)
                 return;
-            (_failedSize, _probesLost) = (size, 0);
+            _failedSize = size;
+            _probesLost = 0;
             EndSearch(nowUs);
         }
         else if (size > BaseSize)
@@ -152,8 +161,14 @@ internal sealed class PathMtu(int maxSize)
     {
         if (Size > BaseSize)
             _preferredSize = Size;
-        (Size, _failedSize, _inFlightProbeSize, _probesLost, _raiseAtUs) = (BaseSize, _maxSize + 1, 0, 0, long.MaxValue);
-        (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
+        Size = BaseSize;
+        _failedSize = _maxSize + 1;
+        _inFlightProbeSize = 0;
+        _probesLost = 0;
+        _raiseAtUs = long.MaxValue;
+        _consecutiveLargeLosses = 0;
+        _minLostSize = int.MaxValue;
+        _smallerAcked = false;
     }
 
     /// <summary>Restarts the search for a larger path MTU if the delay since the last search has elapsed.</summary>
@@ -161,7 +176,8 @@ internal sealed class PathMtu(int maxSize)
     {
         if (nowUs < _raiseAtUs)
             return;
-        (_failedSize, _raiseAtUs) = (_maxSize + 1, long.MaxValue);
+        _failedSize = _maxSize + 1;
+        _raiseAtUs = long.MaxValue;
     }
 
     private bool IsInSearchRange(int size) => size > Size && size < _failedSize;

@@ -84,7 +84,11 @@ internal sealed class ReorderingThresholds
         }
         _ackedSinceSpuriousLoss = spuriousLosses > 0 ? 0 : _ackedSinceSpuriousLoss + acked;
         if (_ackedSinceSpuriousLoss > ResetAfterPackets)
-            (PacketThreshold, TimeThresholdEighths, _ackedSinceSpuriousLoss) = (MinPacketThreshold, MinTimeThresholdEighths, 0);
+        {
+            PacketThreshold = MinPacketThreshold;
+            TimeThresholdEighths = MinTimeThresholdEighths;
+            _ackedSinceSpuriousLoss = 0;
+        }
         return spuriousLosses;
     }
 

@@ -32,7 +32,10 @@ internal sealed class RttEstimator
         LatestUs = Math.Max(sampleUs, 1);
         if (!HasSample)
         {
-            (HasSample, MinUs, SmoothedUs, VariationUs) = (true, LatestUs, LatestUs, LatestUs / 2);
+            HasSample = true;
+            MinUs = LatestUs;
+            SmoothedUs = LatestUs;
+            VariationUs = LatestUs / 2;
             return;
         }
         MinUs = Math.Min(MinUs, LatestUs);

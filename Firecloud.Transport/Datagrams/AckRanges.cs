@@ -109,7 +109,8 @@ internal sealed class AckFrame
         {
             return false;
         }
-        (Largest, DelayUs) = (largest, delay);
+        Largest = largest;
+        DelayUs = delay;
         _ranges[Count++] = new Span64(largest - length, largest + 1);
         for (var low = largest - length; additionalRanges > 0; additionalRanges--)
         {

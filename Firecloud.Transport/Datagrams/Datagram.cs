@@ -93,10 +93,14 @@ internal readonly record struct DatagramHeader(
         out ushort destination
     )
     {
-        (kind, hops, origin, destination) = (DatagramKind.None, 0, NoMemberId, NoMemberId);
+        kind = DatagramKind.None;
+        hops = 0;
+        origin = NoMemberId;
+        destination = NoMemberId;
         if (datagram.Length < Size || datagram[0] != Magic)
             return false;
-        (kind, hops) = ((DatagramKind)datagram[1], datagram[HopsOffset]);
+        kind = (DatagramKind)datagram[1];
+        hops = datagram[HopsOffset];
         origin = BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]);
         destination = BinaryPrimitives.ReadUInt16LittleEndian(datagram[6..]);
         return true;

@@ -78,7 +78,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
         BinaryPrimitives.WriteUInt16LittleEndian(destination[40..], (ushort)Address.Length);
         var end = FixedSize + Encoding.ASCII.GetBytes(Address, destination[FixedSize..]);
         var extension = destination[end..];
-        (extension[0], extension[1]) = (Versions.Max, Versions.Min);
+        extension[0] = Versions.Max;
+        extension[1] = Versions.Min;
         BinaryPrimitives.WriteUInt16LittleEndian(extension[2..], ExtensionSize);
         BinaryPrimitives.WriteUInt64LittleEndian(extension[SessionOffset..], Session);
         Key.CopyTo(extension[KeyOffset..]);

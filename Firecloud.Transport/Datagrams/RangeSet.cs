@@ -32,13 +32,16 @@ internal sealed class RangeSet
         if (start >= end)
             return 0;
         var first = FirstEndingAfter(start - 1); // Searching from start - 1 also merges an adjacent range.
-        var (low, high, overlap) = (start, end, 0L);
+        var low = start;
+        var high = end;
+        var overlap = 0L;
         var next = first;
         for (; next < _ranges.Count && _ranges[next].Start <= end; next++)
         {
             var range = _ranges[next];
             overlap += Math.Max(0, Math.Min(range.End, end) - Math.Max(range.Start, start));
-            (low, high) = (Math.Min(low, range.Start), Math.Max(high, range.End));
+            low = Math.Min(low, range.Start);
+            high = Math.Max(high, range.End);
         }
         if (next == first)
             _ranges.Insert(first, new Span64(low, high));
@@ -74,7 +77,8 @@ internal sealed class RangeSet
 
     private int FirstEndingAfter(long value)
     {
-        var (low, high) = (0, _ranges.Count);
+        var low = 0;
+        var high = _ranges.Count;
         while (low < high)
         {
             var middle = (low + high) / 2;

@@ -63,7 +63,9 @@ internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueue
         envelope = default;
         if (!(InlineWorkQueue.IsInlineThread ? IsNextNonBlocking : TryTakeNext()))
             return false;
-        (envelope, _next, _hasNext) = (_next, default, false);
+        envelope = _next;
+        _next = default;
+        _hasNext = false;
         return true;
     }
 

@@ -17,7 +17,9 @@ internal sealed class HandshakeAttempt : IDisposable
     /// </param>
     public HandshakeAttempt(HandshakeDatagrams handshakes, ulong tokenToVerify, SecretKey? secret, long deadlineUs)
     {
-        (TokenToVerify, Secret, DeadlineUs) = (tokenToVerify, secret, deadlineUs);
+        TokenToVerify = tokenToVerify;
+        Secret = secret;
+        DeadlineUs = deadlineUs;
         KeyPair = secret is null ? null : new KeyPair();
         LocalHello = handshakes.CreateHello(RandomId.Next(), KeyPair);
     }

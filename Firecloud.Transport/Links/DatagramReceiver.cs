@@ -46,7 +46,8 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         // The socket is polled only if the thread has made no progress, which saves a system call under load.
         var hasPending = isUnchanged && HasPending;
         var isStalled = hasPending && _hadPendingAtLastCheck;
-        (_datagramsAtLastCheck, _hadPendingAtLastCheck) = (datagrams, hasPending);
+        _datagramsAtLastCheck = datagrams;
+        _hadPendingAtLastCheck = hasPending;
         return isStalled;
     }
 

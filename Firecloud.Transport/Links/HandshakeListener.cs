@@ -70,7 +70,10 @@ internal sealed class HandshakeListener(UdpNode node)
             return;
         var second = nowUs / 1_000_000;
         if (second != _resetSecond)
-            (_resetSecond, _resets) = (second, 0);
+        {
+            _resetSecond = second;
+            _resets = 0;
+        }
         if (length < DatagramHeader.Size + node.Handshakes.Overhead || _resets++ >= MaxResetsPerSecond)
             return;
         node.Handshakes.SendReset(header, secret, from, key, replyVia: via);

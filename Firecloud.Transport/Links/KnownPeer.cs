@@ -120,7 +120,9 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
     public void OnSessionEstablished(CandidateSession candidate)
     {
-        (LocalHello, PeerHello, Secret) = (candidate.LocalHello, candidate.Hello, candidate.Secret);
+        LocalHello = candidate.LocalHello;
+        PeerHello = candidate.Hello;
+        Secret = candidate.Secret;
         _agreedSecret = IsClient ? null : Secret;
         Address = ActorPath.TryParseAddress(PeerHello.Address, out var address) ? address : null;
     }

@@ -118,7 +118,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             return;
         if (attempt.Cookie == hello.Cookie || !peer.HasSameOwner(secret))
             return;
-        (attempt.Cookie, attempt.Secret) = (hello.Cookie, secret);
+        attempt.Cookie = hello.Cookie;
+        attempt.Secret = secret;
         peer.OnSourceObserved(HandshakeDatagrams.GetObservedSource(hello));
         attempt.LocalHello = peer.WithClaimedAddress(attempt.LocalHello);
         Send(attempt);
@@ -234,7 +235,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     private void EndAttempt(long nowUs)
     {
         _attempt?.Dispose();
-        (_attempt, IdleSinceUs) = (null, nowUs);
+        _attempt = null;
+        IdleSinceUs = nowUs;
     }
 
     // During a secret rotation the peer may have only one of the local secrets, so each retransmission tries the next secret.
@@ -317,7 +319,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
                 EndAttempt(nowUs);
             return false;
         }
-        var (member, members) = (peer.Member, node.Settings.Members);
+        var member = peer.Member;
+        var members = node.Settings.Members;
         return member < 0 || member >= members.Count || $"{address?.Host}:{address?.Port}" == members[member];
     }
 }

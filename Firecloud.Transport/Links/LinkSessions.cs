@@ -30,7 +30,11 @@ internal sealed class LinkSessions : ISessionOwner
     /// <param name="nowUs">The current time in microseconds.</param>
     public LinkSessions(UdpNode node, PeerLink link, KnownPeer peer, AssociationHandles handles, LinkBudget budget, long nowUs)
     {
-        (_node, _link, _peer, _handles, _budget) = (node, link, peer, handles, budget);
+        _node = node;
+        _link = link;
+        _peer = peer;
+        _handles = handles;
+        _budget = budget;
         _portCheck = new PortCheck(link.OnPortUnreachable);
         PendingAssociations = new PendingAssociations(node, peer, handles);
         Handshake = new LinkHandshake(node, link, this, peer, nowUs);
@@ -76,7 +80,8 @@ internal sealed class LinkSessions : ISessionOwner
     {
         if (Current is not { } session)
             return;
-        var (isInUse, wasReachable) = (_peer.IsPersistent || session.Associations.Count > 0, session.Reachable);
+        var isInUse = _peer.IsPersistent || session.Associations.Count > 0;
+        var wasReachable = session.Reachable;
         _node.Links.Unregister(session.Token);
         _history.OnSessionEnded(session);
         Current = null;

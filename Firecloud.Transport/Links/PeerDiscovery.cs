@@ -38,7 +38,8 @@ internal sealed class PeerDiscovery(UdpNode node)
     /// <returns>The host:port name that the peer advertises, or null if no usable peer responded in time.</returns>
     public async Task<string?> DiscoverAsync(string host, int port)
     {
-        var (requested, members) = ($"{host}:{port}", node.Settings.Members);
+        var requested = $"{host}:{port}";
+        var members = node.Settings.Members;
         if (members.Contains(requested))
             return requested;
         PeerKey[] targets;
@@ -90,7 +91,8 @@ internal sealed class PeerDiscovery(UdpNode node)
     private async Task<Discovered?> QueryAsync(Query query)
     {
         var hello = node.Handshakes.CreateHello(RandomId.Next(), pair: null);
-        var (response, secrets) = (query.Response.Task, node.Settings.Ring?.Members);
+        var response = query.Response.Task;
+        var secrets = node.Settings.Ring?.Members;
         var deadlineUs = MonotonicClock.NowUs + UdpSettings.ConnectTimeoutUs;
         _queries[hello.Nonce] = query;
         for (var round = 0; !response.IsCompleted && !node.IsStopped && MonotonicClock.NowUs < deadlineUs; round++)

@@ -20,7 +20,10 @@ internal struct RelayReplyPath()
     public void OnRelayed(int via, bool mayRouteBeStale, long nowUs)
     {
         if (mayRouteBeStale)
-            (_relay, _untilUs) = (via, nowUs + DurationUs);
+        {
+            _relay = via;
+            _untilUs = nowUs + DurationUs;
+        }
     }
 
     /// <summary>Returns the relay through which a copy of an outgoing datagram should be sent.</summary>

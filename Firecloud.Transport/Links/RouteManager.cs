@@ -115,7 +115,8 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
         // Exclude link probes from the send rate, because an idle node sends them too.
         var sent = node.Network.Sender.Datagrams - (router.Sequence * (members.Count - 1));
         router.IsBusy = (sent - _sentAtLastSample) * 1_000_000 > BusyDatagramsPerSecond * elapsedUs;
-        (_sentAtLastSample, _sampledAtUs) = (sent, nowUs);
+        _sentAtLastSample = sent;
+        _sampledAtUs = nowUs;
     }
 
     private void PublishChanges()

@@ -43,7 +43,8 @@ internal sealed class UdpNode
     /// <exception cref="System.Net.Sockets.SocketException">The address cannot be bound.</exception>
     public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bindAddress, ILoggingAdapter log)
     {
-        (Settings, Log) = (settings, log);
+        Settings = settings;
+        Log = log;
         _socket = new UdpSocket(
             new IPEndPoint(bindAddress, settings.Port),
             settings.ReceiveBufferBytes,
@@ -178,7 +179,8 @@ internal sealed class UdpNode
         _addressValidator = new AddressClaimValidator(Settings, members);
         if (members is null)
         {
-            (Network.Overlay, _routes) = (null, null);
+            Network.Overlay = null;
+            _routes = null;
             return;
         }
         // IP addresses resolve synchronously. Host names resolve in the background, and the timer retries failed lookups.

@@ -136,7 +136,8 @@ internal sealed class LogWriter(Func<Stream> open)
                 stream ??= open();
                 stream.Write(Encoding.UTF8.GetBytes(dropWarning + text));
                 stream.Flush();
-                (dropWarning, lost) = ("", 0);
+                dropWarning = "";
+                lost = 0;
                 if (droppedAfter > 0)
                     dropWarning = FormatDropWarning(lost = droppedAfter, "the output stream was too slow");
                 CompleteBatch(failed: false, 0);
@@ -159,7 +160,10 @@ internal sealed class LogWriter(Func<Stream> open)
                 Monitor.Wait(_gate);
             var next = (_buffer.ToString(), _bufferedLines, _droppedAfterBuffer);
             _buffer.Clear();
-            (_bufferedLines, _droppedAfterBuffer, _auditChars, _isWriting) = (0, 0, 0, true);
+            _bufferedLines = 0;
+            _droppedAfterBuffer = 0;
+            _auditChars = 0;
+            _isWriting = true;
             var backlog = _auditBacklog;
             _auditBacklog = null;
             backlog?.SetResult();
@@ -171,7 +175,8 @@ internal sealed class LogWriter(Func<Stream> open)
     {
         lock (_gate)
         {
-            (_isWriting, _isFailing) = (false, failed);
+            _isWriting = false;
+            _isFailing = failed;
             _dropped += lines;
             Monitor.PulseAll(_gate);
             // Wait for the full delay even if more lines arrive. Otherwise, each line would trigger another failing write.

@@ -34,7 +34,8 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     {
         if (_pooled is not { } array)
             return;
-        (_pooled, _bytes) = (null, default);
+        _pooled = null;
+        _bytes = default;
         ArrayPool<byte>.Shared.Return(array);
     }
 

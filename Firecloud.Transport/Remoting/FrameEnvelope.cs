@@ -74,7 +74,8 @@ internal readonly ref struct FrameEnvelope
     {
         var serializer = SizeOfVarint(TransportConstants.FrameSerializerId);
         var content = SizeOfField(frame.Length) + 1 + serializer;
-        var (recipient, sender) = (SizeOfField(to.Length), from.IsEmpty ? 0 : SizeOfField(from.Length));
+        var recipient = SizeOfField(to.Length);
+        var sender = from.IsEmpty ? 0 : SizeOfField(from.Length);
         var envelope = SizeOfField(recipient) + SizeOfField(content) + (from.IsEmpty ? 0 : SizeOfField(sender)) + SequenceBytes;
         var length = SizeOfField(SizeOfField(envelope));
         var array = length <= MaxPooledBytes ? ArrayPool<byte>.Shared.Rent(length) : GC.AllocateUninitializedArray<byte>(length);

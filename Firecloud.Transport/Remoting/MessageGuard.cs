@@ -322,7 +322,8 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
     private bool IsSelectionAllowed(ReadOnlySpan<byte> selection)
     {
         var fields = new ProtoReader(selection);
-        var (payloadCount, seen) = (0, 0u);
+        var payloadCount = 0;
+        var seen = 0u;
         while (fields.ReadNext(ref seen))
         {
             if (!fields.IsBytes || fields.Field > 2)

@@ -42,8 +42,14 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     )
         : base(local, remote)
     {
-        (_fastPath, _frames, Translation) = (fastPath, new FrameDelivery(fastPath, translation), translation);
-        (_owner, _association, _maxMessageBytes, OpenedAtUs, _guard) = (owner, association, maxMessageBytes, nowUs, guard);
+        _fastPath = fastPath;
+        _frames = new FrameDelivery(fastPath, translation);
+        Translation = translation;
+        _owner = owner;
+        _association = association;
+        _maxMessageBytes = maxMessageBytes;
+        OpenedAtUs = nowUs;
+        _guard = guard;
         // The continuation runs synchronously on an Akka actor's thread, so it must be short. It only sets the listener and
         // delivers the buffered events.
         ReadHandlerSource.Task.ContinueWith(

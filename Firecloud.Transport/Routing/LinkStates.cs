@@ -46,7 +46,9 @@ internal sealed class LinkStates
 
     public LinkStates(int self, int count, RouteSettings settings)
     {
-        (_self, Count, _settings) = (self, count, settings);
+        _self = self;
+        Count = count;
+        _settings = settings;
         _lastReceivedAtUs = new long[count];
         _reports = new LinkReport[count];
         _upSinceUs = new long[count * count];

@@ -24,7 +24,9 @@ internal sealed class MemberTable
 
     private MemberTable(IReadOnlyList<string> names, int self, AddressFamily family)
     {
-        (Names, Self, _family) = (names, self, family);
+        Names = names;
+        Self = self;
+        _family = family;
         _addresses = new ResolvedAddress?[names.Count];
         var hash = 0UL;
         foreach (var name in names)

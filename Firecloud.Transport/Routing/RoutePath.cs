@@ -110,7 +110,8 @@ internal sealed record RouteTable(
         bool isDirectLinkSilent
     )
     {
-        var (route, second) = (Routes[member], SecondaryRoutes[member]);
+        var route = Routes[member];
+        var second = SecondaryRoutes[member];
         if (!second.IsKnown)
             second = route;
         var secondaryOnly = selection == PathSelection.Secondary && second != route && (UnverifiedSecondaries >> member & 1) == 0;

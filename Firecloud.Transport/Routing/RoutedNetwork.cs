@@ -136,7 +136,8 @@ internal sealed class RoutedNetwork(DatagramSender sender)
             return hops == RoutePath.Arrived || Reject();
         var members = overlay.Members;
         var source = members.FindByKey(PeerKey.From(from));
-        var (origin, destination) = (members.FromHeaderId(originId), members.FromHeaderId(destinationId));
+        var origin = members.FromHeaderId(originId);
+        var destination = members.FromHeaderId(destinationId);
         if (hops == RoutePath.Arrived)
         {
             // A sender with a different member list is treated as a non-member and is identified by its source address.

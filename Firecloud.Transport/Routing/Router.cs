@@ -55,14 +55,19 @@ internal sealed class Router
     public Router(int self, int count, RouteSettings settings, ulong bootId, Random random, long nowUs)
     {
         Invariant.That(count is > 0 and <= ProbePayload.MaxMembers && self >= 0 && self < count);
-        (_self, _count, _settings, _bootId, _random) = (self, count, settings, bootId, random);
+        _self = self;
+        _count = count;
+        _settings = settings;
+        _bootId = bootId;
+        _random = random;
         _links = new LinkStates(self, count, settings);
         _routes = new RoutePath[count];
         _reportedRoutes = new RoutePath[count];
         _confirmedSequences = new long[count];
         Array.Fill(_routes, RoutePath.None);
         Array.Fill(_reportedRoutes, RoutePath.Direct);
-        (_nextProbeAtUs, _lastProbeAtUs) = (nowUs, nowUs - settings.IntervalUs);
+        _nextProbeAtUs = nowUs;
+        _lastProbeAtUs = nowUs - settings.IntervalUs;
         _intervalUs = settings.IntervalUs;
         _table = CreateTable();
         DeadlineUs = nowUs;
@@ -134,7 +139,8 @@ internal sealed class Router
             var maySlowDown = !IsBusy && !_links.HasFailedLink();
             _intervalUs = maySlowDown ? Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
             var jitterUs = _settings.JitterUs;
-            (_lastProbeAtUs, _nextProbeAtUs) = (nowUs, nowUs + _intervalUs + _random.NextInt64(-jitterUs, jitterUs + 1));
+            _lastProbeAtUs = nowUs;
+            _nextProbeAtUs = nowUs + _intervalUs + _random.NextInt64(-jitterUs, jitterUs + 1);
             _sequence++;
         }
         UpdateDeadline(nowUs);
@@ -303,7 +309,8 @@ internal sealed class Router
         if (known.IsKnown)
             return known;
         isUnverified = true;
-        var (best, bestRank) = (RoutePath.None, 0);
+        var best = RoutePath.None;
+        var bestRank = 0;
         for (var i = 0; i < _count; i++)
         {
             var relay = (i + _rotation) % _count;
@@ -311,7 +318,10 @@ internal sealed class Router
                 continue;
             var rank = 1 + (IsDirectLinkUp(relay) ? 1 : 0) + (_links.IsUp(relay, member) || _links.IsUp(member, relay) ? 1 : 0);
             if (rank > bestRank)
-                (best, bestRank) = (RoutePath.Via(relay), rank);
+            {
+                best = RoutePath.Via(relay);
+                bestRank = rank;
+            }
         }
         // If the primary path uses the only available relay, choose the direct path as the alternative, even if it may be down.
         return best.IsKnown || excludedFirstHop == member ? best : RoutePath.Direct;
@@ -339,7 +349,8 @@ internal sealed class Router
 
     private RouteTable CreateTable()
     {
-        var (secondaryRoutes, unverified) = (new RoutePath[_count], 0u);
+        var secondaryRoutes = new RoutePath[_count];
+        var unverified = 0u;
         for (var member = 0; member < _count; member++)
         {
             var isUnverified = false;

@@ -33,7 +33,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
 
     public SessionSeal(SecretKey secret, KeyAgreement agreement)
     {
-        (_secret, _agreement) = (secret, agreement);
+        _secret = secret;
+        _agreement = agreement;
         _sending = new SessionKeys(secret, agreement);
     }
 

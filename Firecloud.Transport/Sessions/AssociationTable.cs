@@ -27,7 +27,10 @@ internal sealed class AssociationTable
     /// <param name="nowUs">The current time in microseconds.</param>
     public AssociationTable(Session session, SessionSettings settings, bool opensEven, ISessionOwner owner, long nowUs)
     {
-        (_session, _settings, _owner, LastUsedUs) = (session, settings, owner, nowUs);
+        _session = session;
+        _settings = settings;
+        _owner = owner;
+        LastUsedUs = nowUs;
         _ids = new AssociationIds(opensEven);
     }
 
@@ -78,7 +81,9 @@ internal sealed class AssociationTable
         if (association.State is AssociationState.Closing or AssociationState.Closed)
             return;
         association.Sender.Close();
-        (association.State, association.ClosedAtUs, LastUsedUs) = (AssociationState.Closing, nowUs, nowUs);
+        association.State = AssociationState.Closing;
+        association.ClosedAtUs = nowUs;
+        LastUsedUs = nowUs;
         ControlFrames.Enqueue(new FrameRecord(FrameType.Close, association.Id, association, association.Sender.End, 0));
         TakeOpenCallback(association)?.Invoke(false);
     }

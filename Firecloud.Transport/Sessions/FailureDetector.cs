@@ -117,7 +117,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         _multiplier = multiplier;
         // Cap the result at the current time, because a round trip may already have been recorded after the pause.
         long Shift(long atUs) => Math.Max(atUs, Math.Min(atUs + pauseUs, nowUs));
-        (LastRoundTripUs, _lastAckAtUs) = (Shift(LastRoundTripUs), Shift(_lastAckAtUs));
+        LastRoundTripUs = Shift(LastRoundTripUs);
+        _lastAckAtUs = Shift(_lastAckAtUs);
         _awaitingAckSinceUs = Shift(_awaitingAckSinceUs);
     }
 
@@ -191,7 +192,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         }
         if (isUnreachable)
         {
-            (Reachable, Suspected) = (false, false);
+            Reachable = false;
+            Suspected = false;
             return true;
         }
         Suspected = true;
@@ -205,9 +207,15 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         var maxUs = Suspected ? settings.UnreachableAfterUs : Math.Max(normalCapUs, _suspicionTimeoutUs);
         var neededUs = Math.Clamp(ResponseTimeFactor * Math.Max(0, nowUs - _awaitingAckSinceUs), settings.SuspectAfterUs, maxUs);
         if (neededUs >= _suspicionTimeoutUs)
-            (_suspicionTimeoutUs, _timeoutUpdatedAtUs) = (neededUs, nowUs);
+        {
+            _suspicionTimeoutUs = neededUs;
+            _timeoutUpdatedAtUs = nowUs;
+        }
         else if (nowUs - _timeoutUpdatedAtUs > (_suspicionTimeoutUs > normalCapUs ? FalseSuspicionHalfLifeUs : TimeoutHalfLifeUs))
-            (_suspicionTimeoutUs, _timeoutUpdatedAtUs) = (Math.Max(_suspicionTimeoutUs / 2, neededUs), nowUs);
+        {
+            _suspicionTimeoutUs = Math.Max(_suspicionTimeoutUs / 2, neededUs);
+            _timeoutUpdatedAtUs = nowUs;
+        }
     }
 }
 
@@ -235,7 +243,10 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
     public void OnTimer(long nowUs)
     {
         if (nowUs >= DeadlineUs)
-            (IsDue, _lastUs) = (true, nowUs);
+        {
+            IsDue = true;
+            _lastUs = nowUs;
+        }
     }
 
     /// <summary>Postpones the next keep-alive because other traffic has shown that the peer is alive.</summary>
@@ -244,5 +255,9 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
     public void Postpone(long nowUs, long extraDelayUs) => _lastUs = nowUs + extraDelayUs;
 
     /// <summary>Records that a packet with a PING frame was built.</summary>
-    public void OnAckElicitingSent(long nowUs) => (IsDue, _lastUs) = (false, nowUs);
+    public void OnAckElicitingSent(long nowUs)
+    {
+        IsDue = false;
+        _lastUs = nowUs;
+    }
 }

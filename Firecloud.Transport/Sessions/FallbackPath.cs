@@ -40,10 +40,8 @@ internal struct FallbackPath()
             _untilUs = long.MinValue;
         else if (lost.Exists(packet => packet is { IsMtuProbe: false, Paths: PathSelection.Primary or PathSelection.Secondary }))
         {
-            (_selection, _untilUs) = (
-                best == PathSelection.All ? PathSelection.All : PathSelection.Secondary,
-                nowUs + DurationUs
-            );
+            _selection = best == PathSelection.All ? PathSelection.All : PathSelection.Secondary;
+            _untilUs = nowUs + DurationUs;
         }
     }
 }

@@ -168,7 +168,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <param name="count">The maximum number of packets to select.</param>
     public void OnProbeTimeout(long nowUs, List<SentPacket> oldest, int count)
     {
-        (ProbeCount, _waitingSinceUs) = (ProbeCount + 1, nowUs);
+        ProbeCount++;
+        _waitingSinceUs = nowUs;
         // Give priority to the packets that were sent after previous probe timeouts. They carry the oldest stream data, which the
         // receiver needs before it can deliver anything else.
         for (var i = _head; i < _sent.Count && oldest.Count < count; i++)
@@ -199,7 +200,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
 
     private void UpdateRtt(AckFrame ack, long nowUs, List<SentPacket> acked, int first)
     {
-        (ProbeCount, _waitingSinceUs) = (0, nowUs);
+        ProbeCount = 0;
+        _waitingSinceUs = nowUs;
         for (var i = first; i < acked.Count; i++)
         {
             // Take an RTT sample only if the ACK frame's largest packet number is acknowledged for the first time (RFC 9002,
@@ -232,7 +234,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
 
     private int IndexOf(long number)
     {
-        var (low, high) = (_head, _sent.Count);
+        var low = _head;
+        var high = _sent.Count;
         while (low < high)
         {
             var middle = (low + high) / 2;

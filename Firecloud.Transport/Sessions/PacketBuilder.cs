@@ -143,9 +143,13 @@ internal sealed class PacketBuilder(
 
     private void RecordSent(SentPacket packet, int payloadLength, bool isMtuProbe, long nowUs)
     {
-        (packet.Number, packet.SentAtUs, packet.Paths) = (envelope.NextNumber, nowUs, Paths);
-        (packet.IsRequeued, packet.IsResolved) = (false, false);
-        (packet.Bytes, packet.IsMtuProbe) = (payloadLength + envelope.Overhead, isMtuProbe);
+        packet.Number = envelope.NextNumber;
+        packet.SentAtUs = nowUs;
+        packet.Paths = Paths;
+        packet.IsRequeued = false;
+        packet.IsResolved = false;
+        packet.Bytes = payloadLength + envelope.Overhead;
+        packet.IsMtuProbe = isMtuProbe;
         sent.OnSent(packet);
         if (!isMtuProbe)
             failureDetector.OnAckElicitingSent(nowUs);

@@ -59,7 +59,10 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     public void WriteAck(ref FrameWriter writer, long nowUs)
     {
         writer.WriteAck(_numbers, nowUs - _largestAtUs);
-        (IsAckPending, _ackImmediately, _elicitingSinceAck, DeadlineUs) = (false, false, 0, long.MaxValue);
+        IsAckPending = false;
+        _ackImmediately = false;
+        _elicitingSinceAck = 0;
+        DeadlineUs = long.MaxValue;
     }
 
     private void ScheduleAck(long nowUs, bool immediately)

@@ -64,7 +64,8 @@ internal sealed class Session
         long nowUs
     )
     {
-        (_owner, PeerWindowBytes) = (owner, peerWindowBytes);
+        _owner = owner;
+        PeerWindowBytes = peerWindowBytes;
         _envelope = new PacketEnvelope(token, seal, Counters);
         _associations = new AssociationTable(this, settings, opensEven, owner, nowUs);
         _path = new PathState(

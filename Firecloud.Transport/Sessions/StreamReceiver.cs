@@ -86,7 +86,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         if (_ring is not null)
             ArrayPool<byte>.Shared.Return(_ring);
         account?.Release(_ringSize);
-        (_ring, _ringSize) = (null, 0);
+        _ring = null;
+        _ringSize = 0;
     }
 
     private bool TryBufferOutOfOrder(long offset, ReadOnlySpan<byte> data)
@@ -110,7 +111,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         var ring = ArrayPool<byte>.Shared.Rent(size);
         for (var i = 0; i < _outOfOrder.Count; i++)
         {
-            var (start, end) = (_outOfOrder[i].Start, _outOfOrder[i].End);
+            var start = _outOfOrder[i].Start;
+            var end = _outOfOrder[i].End;
             while (start < end)
             {
                 var from = (int)(start % _ringSize);
@@ -120,7 +122,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             }
         }
         ReleaseRing();
-        (_ring, _ringSize) = (ring, size);
+        _ring = ring;
+        _ringSize = size;
         return true;
     }
 
@@ -165,7 +168,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
                 return true;
             completed.Add(_message[.._length]);
             ReleaseReservation();
-            (_message, _filled) = (default, -1);
+            _message = default;
+            _filled = -1;
         }
         return true;
     }
@@ -179,7 +183,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         var larger = slab.Allocate(size);
         _message.Span[.._filled].CopyTo(larger.Span);
         ReleaseReservation();
-        (_message, _reservedBytes) = (larger, size);
+        _message = larger;
+        _reservedBytes = size;
         return true;
     }
 
@@ -201,7 +206,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         _prefixLength = 0;
         if (length > maxMessageBytes)
             return false;
-        (_length, _filled) = ((int)length, 0);
+        _length = (int)length;
+        _filled = 0;
         var growsOnDemand = account is not null && ReceiveSlab.IsLarge(_length);
         _message = growsOnDemand ? default : slab.Allocate(_length);
         return true;

@@ -124,11 +124,14 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     /// <summary>Discards all queued and unacknowledged data, because the association was aborted.</summary>
     public void Abandon()
     {
-        (_closed, _abandoned) = (true, true);
+        _closed = true;
+        _abandoned = true;
         _messages.Clear();
         _lost.Clear();
         _acked.Clear();
-        (_head, _nextOffset, _ackedOffset) = (0, _endOffset, _endOffset);
+        _head = 0;
+        _nextOffset = _endOffset;
+        _ackedOffset = _endOffset;
         DropAll();
     }
 
@@ -183,7 +186,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     {
         if (_head == _messages.Count)
             return;
-        var (start, end) = (Math.Max(offset, _ackedOffset), offset + length);
+        var start = Math.Max(offset, _ackedOffset);
+        var end = offset + length;
         if (start >= end)
             return;
         _lost.Add(start, end);
@@ -263,7 +267,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     private int IndexOf(long offset)
     {
-        var (low, high) = (_head, _messages.Count - 1);
+        var low = _head;
+        var high = _messages.Count - 1;
         while (low < high)
         {
             var middle = (low + high) / 2;

@@ -185,7 +185,8 @@ internal static partial class Secrets
                 $"{settingPath}.{Redact(key)} is not a known setting. A client entry supports only name and secret."
             );
         }
-        var (name, source) = (ReadString("name"), ReadString("secret"));
+        var name = ReadString("name");
+        var source = ReadString("secret");
         if (name.Length is 0 or > MaxNameLength || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
         {
             throw new ConfigurationException(

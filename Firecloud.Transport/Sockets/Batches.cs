@@ -35,7 +35,11 @@ internal sealed class SendBatch
         return true;
     }
 
-    public void Clear() => (Count, _usedBytes) = (0, 0);
+    public void Clear()
+    {
+        Count = 0;
+        _usedBytes = 0;
+    }
 }
 
 /// <summary>A batch of datagrams that are received with one system call.</summary>

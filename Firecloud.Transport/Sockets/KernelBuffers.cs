@@ -13,7 +13,9 @@ internal sealed class KernelBuffers
 
     public KernelBuffers(UdpSocket socket, ILoggingAdapter log)
     {
-        (_log, ReceiveBytes, SendBytes) = (log, socket.ReceiveBufferBytes, socket.SendBufferBytes);
+        _log = log;
+        ReceiveBytes = socket.ReceiveBufferBytes;
+        SendBytes = socket.SendBufferBytes;
         _drops = new KernelDrops(socket.Local);
     }
 

@@ -68,7 +68,8 @@ internal sealed class LinkFaults
                 return 0;
             if (ShouldInject(fault.DropOut))
                 return 0;
-            var (copies, immediateCopies) = (ShouldInject(fault.Duplicate) ? 2 : 1, 0);
+            var copies = ShouldInject(fault.Duplicate) ? 2 : 1;
+            var immediateCopies = 0;
             for (var i = 0; i < copies; i++)
             {
                 var delayUs = (long)fault.Delay.TotalMicroseconds;

@@ -32,7 +32,8 @@ internal sealed class LoopbackSourceCheck(string interfacesDirectory = "/proc/sy
             return false;
         if (nowUs < _nextCheckAtUs)
             return _isRouteLocalnetOff;
-        (_nextCheckAtUs, _isRouteLocalnetOff) = (nowUs + RecheckIntervalUs, IsRouteLocalnetOff());
+        _nextCheckAtUs = nowUs + RecheckIntervalUs;
+        _isRouteLocalnetOff = IsRouteLocalnetOff();
         return _isRouteLocalnetOff;
     }
 

@@ -69,7 +69,8 @@ internal sealed class LocalHealth(long startUs)
         var elapsedUs = nowUs - _lastTimerUs;
         _lastTimerUs = nowUs;
         var decay = Math.Pow(0.5, elapsedUs / HalfLifeUs);
-        (_longestUs, _secondLongestUs) = (_longestUs * decay, _secondLongestUs * decay);
+        _longestUs *= decay;
+        _secondLongestUs *= decay;
 
         // A stall of the receive thread spans several runs of the timer thread, but counts as one pause.
         var reportedUs = _currentPauseUs > PauseThresholdUs ? _currentPauseUs : 0;
@@ -78,7 +79,10 @@ internal sealed class LocalHealth(long startUs)
         var countedUs = Math.Min(pauseUs, MaxPauseUs);
         _secondLongestUs = Math.Max(_secondLongestUs, Math.Min(countedUs, _longestUs));
         if (!isReceiverStalled)
-            (_longestUs, _currentPauseUs) = (Math.Max(_longestUs, countedUs), 0);
+        {
+            _longestUs = Math.Max(_longestUs, countedUs);
+            _currentPauseUs = 0;
+        }
         _multiplier = Math.Clamp((int)(_secondLongestUs / StepUs) - 1, 1, MaxMultiplier);
         return pauseUs - reportedUs;
     }

@@ -136,7 +136,10 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
         public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable, bool sharesTimer)
         {
-            (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
+            _scheduler = scheduler;
+            _interval = interval;
+            _action = action;
+            _cancelable = cancelable;
             _sharesTimer = sharesTimer;
             _timer = scheduler.Time.CreateStoppedTimer(static job => ((Job)job!).OnTimer(), this);
         }
@@ -192,7 +195,8 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             var wait = TimeSpan.FromTicks(Math.Clamp(delay.Ticks, 0, MaxTimerDelay.Ticks));
             lock (_gate)
             {
-                (_delay, _armedAt) = (TimeSpan.FromTicks(Math.Max(0, delay.Ticks)), _scheduler.Time.GetTimestamp());
+                _delay = TimeSpan.FromTicks(Math.Max(0, delay.Ticks));
+                _armedAt = _scheduler.Time.GetTimestamp();
                 if (!_isStopped)
                     _timer.Change(wait, Timeout.InfiniteTimeSpan);
             }

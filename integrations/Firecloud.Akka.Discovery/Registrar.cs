@@ -50,7 +50,8 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
         // Clear the observed lease ages until this call succeeds. If it fails, the other nodes may have been unable to renew too,
         // so the timing of their leases must restart.
         var previous = _observations;
-        (_observations, Unresponsive) = ([], null);
+        _observations = [];
+        Unresponsive = null;
         _isMember |= members.Contains(self.Node);
         await WriteAsync(_isMember).ConfigureAwait(false);
         if (!expireOthers && !_hasExpired)

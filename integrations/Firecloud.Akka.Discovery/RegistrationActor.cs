@@ -107,7 +107,8 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
                     _registrar.Service,
                     e.Message
                 );
-            (_isFailing, _isProbing) = (true, false);
+            _isFailing = true;
+            _isProbing = false;
         }
     }
 

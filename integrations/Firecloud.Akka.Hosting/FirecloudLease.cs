@@ -149,7 +149,8 @@ public sealed class FirecloudLease : Lease, IDisposable
     // attempt to acquire the lease.
     private async Task<FirecloudResult<FirecloudLock?>> RetryAcquireAsync(LockKey key, TimeSpan requestTimeout)
     {
-        var (store, budget) = (_client.Operations, 2 * requestTimeout);
+        var store = _client.Operations;
+        var budget = 2 * requestTimeout;
         var startedAt = store.Time.GetTimestamp();
         while (true)
         {

@@ -28,7 +28,8 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
     {
         ArgumentOutOfRangeException.ThrowIfNegative(sequenceNr);
         ArgumentOutOfRangeException.ThrowIfLessThan(valueBytes, Root.HeaderBytes);
-        var (key, inlineBytes) = (RootKey(sequenceNr), Math.Min(data.Length, valueBytes - Root.HeaderBytes));
+        var key = RootKey(sequenceNr);
+        var inlineBytes = Math.Min(data.Length, valueBytes - Root.HeaderBytes);
         while (true)
         {
             var guard = await SweepAsync();
@@ -38,7 +39,8 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
             {
                 var chunk = rest[..Math.Min(rest.Length, valueBytes)];
                 var put = TxnOperation.Put(ChunkKey(chunks.Id, chunks.Count), chunk);
-                (chunks, rest) = (chunks with { Count = chunks.Count + 1 }, rest[chunk.Length..]);
+                chunks = chunks with { Count = chunks.Count + 1 };
+                rest = rest[chunk.Length..];
                 guard = await TryCommitAsync(guard, guard with { Loose = chunks }, put);
             }
             var publish = TxnOperation.Put(key, new Root(timestamp, chunks, data[..inlineBytes]).Encode());
@@ -169,7 +171,8 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
 
     private KeyRange RootRange(SnapshotSelectionCriteria criteria)
     {
-        var (min, max) = (Math.Max(0, criteria.MinSequenceNr), criteria.MaxSequenceNr);
+        var min = Math.Max(0, criteria.MinSequenceNr);
+        var max = criteria.MaxSequenceNr;
         return max < min ? KeyRange.Between(_roots, _roots) : PersistenceKeys.Between(_roots, min, max);
     }
 

@@ -75,22 +75,27 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             else if (await isStaleAsync())
                 await RequireNotDeletedAsync(persistenceId, fromSequenceNr);
         }
-        var (next, last) = (Math.Max(fromSequenceNr, head.DeletedTo + 1), Math.Min(toSequenceNr, head.Highest));
-        var (windowEvents, windowBytes) = (0, 0);
+        var next = Math.Max(fromSequenceNr, head.DeletedTo + 1);
+        var last = Math.Min(toSequenceNr, head.Highest);
+        var windowEvents = 0;
+        var windowBytes = 0;
         await foreach (var (key, entry) in _store.ReadEventsAsync(persistenceId, next, last, max))
         {
             var sequenceNr = PersistenceKeys.GetNumber(key);
             if (sequenceNr > next)
                 await RequireNotDeletedAsync(persistenceId, next);
             recoveryCallback(EventRecord.Deserialize(_system, persistenceId, sequenceNr, entry).Message);
-            (next, max) = (sequenceNr + 1, max - 1);
-            (windowEvents, windowBytes) = (windowEvents + 1, windowBytes + entry.Value.Length);
+            next = sequenceNr + 1;
+            max--;
+            windowEvents++;
+            windowBytes += entry.Value.Length;
             if (windowBytes < ReplayWindowBytes)
                 continue;
             // Wait for the mailbox to drain. Akka's replay has no backpressure, so a slow actor would buffer the whole history.
             while (target?.Underlying is { IsTerminated: false } cell && cell.NumberOfMessages > windowEvents)
                 await Task.Delay(5);
-            (windowEvents, windowBytes) = (0, 0);
+            windowEvents = 0;
+            windowBytes = 0;
         }
         if (next <= last && max > 0)
             await RequireNotDeletedAsync(persistenceId, next);
@@ -176,13 +181,15 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         CancellationToken stop
     )
     {
-        var (id, expected) = (writes.Key.PersistenceId, writes.First().Write.LowestSequenceNr - 1);
+        var id = writes.Key.PersistenceId;
+        var expected = writes.First().Write.LowestSequenceNr - 1;
         if (_expected.TryGetValue(writes.Key, out var known))
             expected = Math.Min(expected, known);
         if (_snapshotGaps.TryRemove(id, out var recovered) && recovered.Snapshot == expected)
             expected = recovered.Highest;
         var limits = await _settings.RetryAsync(() => _client.GetLimitsAsync(stop), stop);
-        var (append, areStored) = (new Append(id, expected, [], default), true);
+        var append = new Append(id, expected, [], default);
+        var areStored = true;
         foreach (var (index, write) in writes)
         {
             List<EventRecord> events;
@@ -194,7 +201,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             }
             catch (Exception e)
             {
-                (rejections[index], areStored) = (e, false);
+                rejections[index] = e;
+                areStored = false;
                 continue;
             }
             if (append.Events.Count > 0 && !(append.Size + size).FitsGroup(limits))
@@ -203,7 +211,8 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
                 append = new Append(id, expected, [], default);
             }
             append.Events.AddRange(events);
-            (append, expected) = (append with { Size = append.Size + size }, write.HighestSequenceNr);
+            append = append with { Size = append.Size + size };
+            expected = write.HighestSequenceNr;
         }
         if (append.Events.Count > 0)
             await _writer.AppendAsync(append, limits, stop);

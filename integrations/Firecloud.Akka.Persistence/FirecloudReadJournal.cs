@@ -45,7 +45,9 @@ public sealed class FirecloudReadJournal
         var settings = new PersistenceSettings(journal);
         var refreshInterval = PersistenceSettings.ReadDuration(config, "refresh-interval", TimeSpan.FromMilliseconds(10));
         var log = Logging.GetLogger(system, typeof(FirecloudReadJournal));
-        (_system, _client, _keys) = (system, system.Firecloud(), settings.Keys);
+        _system = system;
+        _client = system.Firecloud();
+        _keys = settings.Keys;
         _adapters = Akka.Persistence.Persistence.Instance.Apply(system).AdaptersFor(journalId);
         _current = new JournalStore(_client, settings);
         _live = new JournalStore(_client, new PersistenceSettings(journal) { RetryTimeout = TimeSpan.MaxValue });
@@ -125,7 +127,8 @@ public sealed class FirecloudReadJournal
         while (true)
         {
             var head = await store.ReadHeadAsync(id, stop);
-            var (first, last) = (Math.Max(next, head.DeletedTo + 1), Math.Min(toSequenceNr, head.Highest));
+            var first = Math.Max(next, head.DeletedTo + 1);
+            var last = Math.Min(toSequenceNr, head.Highest);
             await foreach (var (key, entry) in store.ReadEventsAsync(id, first, last, long.MaxValue).WithCancellation(stop))
             {
                 var sequenceNr = PersistenceKeys.GetNumber(key);

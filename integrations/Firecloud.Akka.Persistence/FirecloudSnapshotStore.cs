@@ -116,7 +116,8 @@ internal sealed class FirecloudSnapshotStore(Config config) : SnapshotStore
     private object Deserialize(byte[] data)
     {
         using var reader = RecordFormat.Open(new Entry(data, EntryVersion.None));
-        var (serializerId, manifest) = (reader.Read7BitEncodedInt(), reader.ReadString());
+        var serializerId = reader.Read7BitEncodedInt();
+        var manifest = reader.ReadString();
         return _system.Serialization.Deserialize(data[(int)reader.BaseStream.Position..], serializerId, manifest);
     }
 }

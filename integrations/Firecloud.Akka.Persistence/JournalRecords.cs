@@ -91,8 +91,11 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
     {
         using var reader = RecordFormat.Open(entry);
         var tags = ReadTags(reader);
-        var (timestamp, writerGuid, manifest) = (reader.ReadInt64(), reader.ReadString(), reader.ReadString());
-        var (serializerId, payloadManifest) = (reader.Read7BitEncodedInt(), reader.ReadString());
+        var timestamp = reader.ReadInt64();
+        var writerGuid = reader.ReadString();
+        var manifest = reader.ReadString();
+        var serializerId = reader.Read7BitEncodedInt();
+        var payloadManifest = reader.ReadString();
         var bytes = reader.ReadBytes(reader.Read7BitEncodedInt());
         var payload = system.Serialization.Deserialize(bytes, serializerId, payloadManifest);
         return (new Persistent(payload, sequenceNr, persistenceId, manifest, false, null, writerGuid, timestamp), tags);

@@ -134,7 +134,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
             var size = default(WriteSize);
             while (_queue.TryPeek(out var next) && ((size += next.Append.Size).FitsGroup(limits) || group.Count == 0))
                 group.Add(_queue.Dequeue());
-            (_isCommitting, _linger) = (group.Count > 0, null);
+            _isCommitting = group.Count > 0;
+            _linger = null;
         }
         return group;
     }
@@ -201,7 +202,8 @@ internal sealed class JournalWriter(IFirecloudClient client, PersistenceSettings
         }
         foreach (var (append, head) in accepted)
         {
-            var (id, prefix) = (append.PersistenceId, _keys.Events(append.PersistenceId));
+            var id = append.PersistenceId;
+            var prefix = _keys.Events(append.PersistenceId);
             transaction.Put(_keys.Head(id), new Head(id, append.Highest, head.DeletedTo).Encode());
             foreach (var each in append.Events)
                 transaction.Put(PersistenceKeys.At(prefix, each.SequenceNr), each.Encode(offsets));

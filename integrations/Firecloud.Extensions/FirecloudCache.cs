@@ -69,7 +69,8 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
             );
         // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
         var sliding = absoluteExpiration - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
-        var (hasBothExpirations, headerSize) = (sliding is not null && absoluteExpiration is not null, 1);
+        var hasBothExpirations = sliding is not null && absoluteExpiration is not null;
+        var headerSize = 1;
         var bytes = new byte[(hasBothExpirations ? TimestampSize : 0) + 1 + value.Length];
         if (hasBothExpirations)
         {

@@ -50,7 +50,8 @@ internal sealed class FirecloudConfigurationSource(
             {
                 // Create the client here rather than in the background task, so that invalid options throw to the caller.
                 // Otherwise the application would silently run without its settings.
-                var (client, stop) = (options.CreateClient(null), _stopSource.Token);
+                var client = options.CreateClient(null);
+                var stop = _stopSource.Token;
                 _client = client;
                 _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
             }
@@ -128,7 +129,8 @@ internal sealed class FirecloudConfigurationSource(
         {
             // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
             // that the key received last wins if several keys differ only in case.
-            var (data, isComplete) = (new OrderedDictionary<string, (string, string)[]>(StringComparer.Ordinal), false);
+            var data = new OrderedDictionary<string, (string, string)[]>(StringComparer.Ordinal);
+            var isComplete = false;
             try
             {
                 await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))

@@ -27,7 +27,8 @@ internal sealed class FirecloudHybridCache : HybridCache
 
     public FirecloudHybridCache(IServiceProvider services, FirecloudCache distributed)
     {
-        (_services, _distributed) = (services, distributed);
+        _services = services;
+        _distributed = distributed;
         _defaultFlags = services.GetRequiredService<IOptions<HybridCacheOptions>>().Value.DefaultEntryOptions?.Flags ?? default;
         _current = new Generation(services, distributed);
     }

@@ -68,8 +68,12 @@ public sealed class FirecloudOptions
             Nodes.Clear();
         foreach (var node in nodes)
             Nodes.Add(node);
-        (Secret, AllowInsecure, NodeSystemName) = (parsed.Secret, parsed.AllowInsecure, parsed.NodeSystemName);
-        (OperationTimeout, ConnectTimeout, QuorumGrace) = (parsed.OperationTimeout, parsed.ConnectTimeout, parsed.QuorumGrace);
+        Secret = parsed.Secret;
+        AllowInsecure = parsed.AllowInsecure;
+        NodeSystemName = parsed.NodeSystemName;
+        OperationTimeout = parsed.OperationTimeout;
+        ConnectTimeout = parsed.ConnectTimeout;
+        QuorumGrace = parsed.QuorumGrace;
     }
 
     private FirecloudClientOptions ToClientOptions() =>

@@ -72,7 +72,8 @@ public sealed class FirecloudTestClock : TimeProvider
 
         public ClockTimer(FirecloudTestClock clock, Action callback)
         {
-            (_clock, _callback) = (clock, callback);
+            _clock = clock;
+            _callback = callback;
             _timer = System.CreateTimer(_ => OnTimer(), null, Never, Never);
         }
 
@@ -85,7 +86,8 @@ public sealed class FirecloudTestClock : TimeProvider
                 _clock._timers.Remove(this);
                 if (_isDisposed || dueTime == Never)
                     return !_isDisposed;
-                (_dueTimestamp, _period) = (_clock.GetTimestamp() + Math.Min(dueTime.Ticks, MaxOffset.Ticks), period);
+                _dueTimestamp = _clock.GetTimestamp() + Math.Min(dueTime.Ticks, MaxOffset.Ticks);
+                _period = period;
                 _clock._timers.Add(this);
                 Arm();
                 return true;

@@ -39,13 +39,19 @@ internal sealed class InjectedFailures
     public void MakeWriteOutcomesUnknown(bool applied, long count)
     {
         lock (_gate)
-            (_appliesWrites, _remainingWrites) = (applied, count);
+        {
+            _appliesWrites = applied;
+            _remainingWrites = count;
+        }
     }
 
     public void Clear()
     {
         lock (_gate)
-            (_isQuorumLost, _remainingWrites) = (false, 0);
+        {
+            _isQuorumLost = false;
+            _remainingWrites = 0;
+        }
     }
 
     /// <summary>Returns the status with which a request fails, or null if the node should execute the request.</summary>

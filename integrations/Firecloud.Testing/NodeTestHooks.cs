@@ -33,7 +33,8 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
 
     public RequestBatch FilterRequests(RequestBatch batch, out IReadOnlyList<Reply> replies)
     {
-        var (admitted, rejected) = (new List<Request>(), new List<Reply>());
+        var admitted = new List<Request>();
+        var rejected = new List<Reply>();
         foreach (var request in batch.Requests)
         {
             if (failures.OnRequest(request.Id, request.Key, request.Operation) is { } status)

@@ -80,8 +80,11 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
 
     public async Task StopAsync()
     {
-        var (system, servers) = (_system, _servers);
-        (_system, _node, _servers) = (null, null, null);
+        var system = _system;
+        var servers = _servers;
+        _system = null;
+        _node = null;
+        _servers = null;
         if (servers is not null)
             await servers.DisposeAsync().ConfigureAwait(false);
         if (system is not null)

@@ -14,8 +14,12 @@ internal sealed class ServerEndpoint
     private readonly byte[] _name;
     private volatile bool _failed;
 
-    private ServerEndpoint(byte[] name, IPEndPoint endPoint) =>
-        (_name, Address, EndPoint) = (name, endPoint.Serialize(), endPoint);
+    private ServerEndpoint(byte[] name, IPEndPoint endPoint)
+    {
+        _name = name;
+        Address = endPoint.Serialize();
+        EndPoint = endPoint;
+    }
 
     public IPEndPoint EndPoint { get; }
 

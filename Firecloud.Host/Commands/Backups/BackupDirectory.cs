@@ -43,7 +43,8 @@ internal static class BackupDirectory
     /// <exception cref="BackupFileException">The new backup is damaged. Nothing was deleted.</exception>
     public static void Prune(BackupSummary newest, int keep, Action<string> warn, CancellationToken cancellationToken)
     {
-        var (newFile, clusterId) = (new FileInfo(newest.File), newest.Header.ClusterId);
+        var newFile = new FileInfo(newest.File);
+        var clusterId = newest.Header.ClusterId;
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
         // Prune only backups older than the new one, so that two concurrent runs cannot delete each other's new backups.
         var older = newFile

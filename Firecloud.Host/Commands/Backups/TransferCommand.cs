@@ -144,15 +144,18 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer)
     {
-        var (verifies, deletes) = (parsed.GetValue(Verify), parsed.GetValue(Delete));
-        var (isDryRun, overwrites) = (parsed.GetValue(DryRun), IsLines || parsed.GetValue(Overwrite));
+        var verifies = parsed.GetValue(Verify);
+        var deletes = parsed.GetValue(Delete);
+        var isDryRun = parsed.GetValue(DryRun);
+        var overwrites = IsLines || parsed.GetValue(Overwrite);
         foreach (var (status, key, reason) in transfer.ReadFindings())
         {
             var needsConsent = status == KeyStatus.Unsupported || (status == KeyStatus.Different && !overwrites);
             if (verifies || needsConsent || (isDryRun && status != KeyStatus.Missing))
                 Printer.PrintFinding(_json, GetName(status), key, reason);
         }
-        var (different, extra) = (transfer.Count(KeyStatus.Different), transfer.Count(KeyStatus.Extra));
+        var different = transfer.Count(KeyStatus.Different);
+        var extra = transfer.Count(KeyStatus.Extra);
         var toWrite = different + transfer.Count(KeyStatus.Missing);
         var unaccepted = parsed.GetValue(Skip) ? 0 : transfer.Count(KeyStatus.Unsupported);
         if (verifies)
@@ -172,7 +175,8 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         if (refusals.Count > 0)
             throw new FirecloudRefusedException($"No keys were written. {string.Join(' ', refusals)}");
 
-        var (written, deleted) = (Printer.FormatCount(toWrite, "key"), deletes ? extra : 0);
+        var written = Printer.FormatCount(toWrite, "key");
+        var deleted = deletes ? extra : 0;
         if (isDryRun)
             return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}");
         HasStartedWriting = true;

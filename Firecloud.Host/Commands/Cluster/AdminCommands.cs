@@ -70,7 +70,8 @@ internal static class AdminCommands
         CancellationToken cancellationToken
     )
     {
-        var (node, json) = (parseResult.GetValue(Node)!, parseResult.GetValue(Json));
+        var node = parseResult.GetValue(Node)!;
+        var json = parseResult.GetValue(Json);
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
         await using var client = await FirecloudClient.ConnectAsync([node], options, cancellationToken);
         // Use the node's own address from here on, because its status does not contain the alias that the user may have given.

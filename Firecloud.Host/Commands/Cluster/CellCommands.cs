@@ -191,10 +191,12 @@ internal static class CellCommands
         CancellationToken cancellationToken
     )
     {
-        var (map, isRemoval) = (committed.Configuration.Placement.Map, request.Command == CellCommand.Drain);
+        var map = committed.Configuration.Placement.Map;
+        var isRemoval = request.Command == CellCommand.Drain;
         var progress = new CellProgress(isRemoval ? request.Cell : map.Cells[^1].Id, isRemoval, committed);
         IReadOnlyList<string> seeds = [.. map.Cells[0].Members.Select(member => member.ToString())];
-        var (printed, sincePrinted) = ("", Stopwatch.StartNew());
+        var printed = "";
+        var sincePrinted = Stopwatch.StartNew();
         return ChangeTracker.WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken);
 
         async Task<CellOverview?> PollAsync(Action<string> report, CancellationToken stop)

@@ -170,7 +170,8 @@ internal static class ChangeTracker
         {
             using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
             deadline.CancelAfter(parseResult.GetValue(WaitOption).Value);
-            var (sinceLastReport, lastState) = (Stopwatch.StartNew(), "accepted");
+            var sinceLastReport = Stopwatch.StartNew();
+            var lastState = "accepted";
             try
             {
                 while (sinceLastReport.Elapsed < NoReportTimeout)

@@ -45,7 +45,8 @@ internal static class KeyCommands
 
     public static Command CreatePut()
     {
-        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
+        var key = KeyValueArguments.CreateKeyArgument();
+        var value = KeyValueArguments.CreateValueArgument();
         var printPrevious = new Option<bool>("--old") { Description = "Print the previous value." };
         var command = CreateKeyCommand("put", "Set the value of a key.", key, value);
         KeyValueArguments.AddValueOptions(command, value);
@@ -53,10 +54,8 @@ internal static class KeyCommands
         command.Options.Add(printPrevious);
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var (name, newValue) = (
-                        KeyValueArguments.GetKey(parseResult, key),
-                        (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value
-                    );
+                    var name = KeyValueArguments.GetKey(parseResult, key);
+                    var newValue = (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value;
                     var expiry = GetExpiry(parseResult);
                     return parseResult.GetValue(printPrevious)
                         ? Printer.PrintPutResult(
@@ -82,10 +81,8 @@ internal static class KeyCommands
         command.Options.Add(printPrevious);
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var (name, json) = (
-                        KeyValueArguments.GetKey(parseResult, key),
-                        parseResult.GetValue(ClientCommands.JsonOption)
-                    );
+                    var name = KeyValueArguments.GetKey(parseResult, key);
+                    var json = parseResult.GetValue(ClientCommands.JsonOption);
                     if (parseResult.GetValue(printPrevious))
                         return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, cancellationToken), json);
                     await client.DeleteAsync(name, cancellationToken);
@@ -96,7 +93,8 @@ internal static class KeyCommands
 
     public static Command CreateCompareAndSet()
     {
-        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
+        var key = KeyValueArguments.CreateKeyArgument();
+        var value = KeyValueArguments.CreateValueArgument();
         var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
         var version = new Option<string?>("--version-is")
         {
@@ -131,10 +129,8 @@ internal static class KeyCommands
         });
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var (name, newValue) = (
-                        KeyValueArguments.GetKey(parseResult, key),
-                        await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
-                    );
+                    var name = KeyValueArguments.GetKey(parseResult, key);
+                    var newValue = await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken);
                     var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
                     var expiry = GetExpiry(parseResult);
                     var swapResult = await (

@@ -68,7 +68,9 @@ internal static class LoadCommand
         CancellationToken cancellationToken
     )
     {
-        var (stopwatch, latencies, failureCount) = (Stopwatch.StartNew(), new LongConcurrentHistogram(1, MaxLatencyMicros, 3), 0);
+        var stopwatch = Stopwatch.StartNew();
+        var latencies = new LongConcurrentHistogram(1, MaxLatencyMicros, 3);
+        var failureCount = 0;
         await Task.WhenAll(
             Enumerable.Range(0, callers).Select(caller => Task.Run(() => RunCallerAsync(caller), CancellationToken.None))
         );

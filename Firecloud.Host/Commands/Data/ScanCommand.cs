@@ -67,12 +67,16 @@ internal static class ScanCommand
 
     private static async Task<int> ScanAsync(FirecloudClient client, ParseResult parseResult, bool json, CancellationToken stop)
     {
-        var (range, isCount, withValues) = (GetRange(parseResult), parseResult.GetValue(Count), parseResult.GetValue(Values));
-        var (count, remaining) = (0L, range.Remaining);
+        var range = GetRange(parseResult);
+        var isCount = parseResult.GetValue(Count);
+        var withValues = parseResult.GetValue(Values);
+        var count = 0L;
+        var remaining = range.Remaining;
         var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, parseResult.GetValue(Limit), withValues);
         await foreach (var page in pages.WithCancellation(stop))
         {
-            (count, remaining) = (count + page.Entries.Count, page.Remaining);
+            count += page.Entries.Count;
+            remaining = page.Remaining;
             foreach (var entry in isCount ? [] : page.Entries)
                 Printer.PrintRow(json, null, entry.Key.Bytes, withValues ? ResultConverter.ToEntry(entry.ToResult()) : null);
         }

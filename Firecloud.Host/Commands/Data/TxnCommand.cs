@@ -35,7 +35,8 @@ internal static class TxnCommand
         command.SetAction(
             async (parseResult, cancellationToken) =>
             {
-                var (path, json) = (parseResult.GetValue(file)!, parseResult.GetValue(jsonOption));
+                var path = parseResult.GetValue(file)!;
+                var json = parseResult.GetValue(jsonOption);
                 Txn txn;
                 try
                 {

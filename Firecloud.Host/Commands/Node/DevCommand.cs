@@ -102,7 +102,8 @@ internal static class DevCommand
 
     private static async Task<int> RunAsync(ParseResult parseResult)
     {
-        var (cluster, directory) = (new LocalCluster(parseResult.GetValue(PortOffsetOption)), parseResult.GetValue(DataOption));
+        var cluster = new LocalCluster(parseResult.GetValue(PortOffsetOption));
+        var directory = parseResult.GetValue(DataOption);
         if (cluster.FindBusyPorts().ToList() is [_, ..] busy)
         {
             Printer.PrintError(

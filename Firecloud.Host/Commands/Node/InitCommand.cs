@@ -58,10 +58,8 @@ internal static class InitCommand
             {
                 var outputDirectory = parseResult.GetValue(OutputDirectoryArgument)!;
                 var machines = parseResult.GetValue(MachinesArgument)!;
-                var (members, secret) = (
-                    MachineAddresses.Parse(machines),
-                    LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption))
-                );
+                var members = MachineAddresses.Parse(machines);
+                var secret = LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption));
                 WriteFiles(outputDirectory, machines, members, parseResult.GetValue(DataDirectoryOption), secret, directories);
             }
             catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)

@@ -31,7 +31,11 @@ internal sealed class DelayedAccepts(MemberSet allMembers, int self, int interva
     public void OnQuorum(MemberSet responded) => _fastestQuorum = responded;
 
     /// <summary>Stops delaying writes until the next quorum has responded, because a member may have failed.</summary>
-    public void Reset() => (_fastestQuorum, _dueMs) = (MemberSet.All, long.MinValue);
+    public void Reset()
+    {
+        _fastestQuorum = MemberSet.All;
+        _dueMs = long.MinValue;
+    }
 
     /// <summary>Adds a batch, and returns the members to which the caller must send it now.</summary>
     /// <param name="items">The batch, which may be empty.</param>

@@ -82,7 +82,8 @@ internal sealed class NearestQuorum(Votes votes, int self)
     // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.
     private float GetFastestQuorumLatencyMs(MemberSet responsive)
     {
-        var (chosen, slowestMs) = (responsive & MemberSet.Of(self), 0f);
+        var chosen = responsive & MemberSet.Of(self);
+        var slowestMs = 0f;
         while (!votes.IsQuorum(chosen))
         {
             var best = -1;

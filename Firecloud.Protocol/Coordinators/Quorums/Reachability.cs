@@ -43,7 +43,8 @@ internal sealed class Reachability(Configuration configuration, int self)
     public MemberSet Update(MemberSet members, MemberSet suspected)
     {
         var reconnected = members - Members;
-        (Members, Responsive) = (members, members - suspected.Without(self));
+        Members = members;
+        Responsive = members - suspected.Without(self);
         return reconnected;
     }
 

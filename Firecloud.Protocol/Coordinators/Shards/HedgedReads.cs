@@ -55,7 +55,10 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
             return (MemberSet.Empty, []);
         var members = limits.HedgeAfterMs == 0 ? votes.AllMembers : _nearest.SelectNext(responsive);
         foreach (var call in batchCalls)
-            (call.Recipients, call.SentMs) = (members, nowMs);
+        {
+            call.Recipients = members;
+            call.SentMs = nowMs;
+        }
         if (members != votes.AllMembers)
             _inFlight.Enqueue(new Batch(batchCalls, members, nowMs));
         Window.OnSent(batchCalls[0].Id, nowMs);
@@ -103,7 +106,8 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
         var others = votes.AllMembers - call.Recipients;
         if (others.IsEmpty)
             return false;
-        (call.Recipients, call.IsHedged) = (votes.AllMembers, true);
+        call.Recipients = votes.AllMembers;
+        call.IsHedged = true;
         foreach (var i in others)
             outbox.ToMember[i].Add(call.Item);
         return true;

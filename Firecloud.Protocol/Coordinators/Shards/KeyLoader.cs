@@ -29,7 +29,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         leaseStarts.OnBallotPromised();
         if (FindWaiting(call) is not { } state)
             return;
-        var (votes, rules) = (context.Configuration.Votes, context.Rules);
+        var votes = context.Configuration.Votes;
+        var rules = context.Rules;
         var newest = call.GetNewest(votes, rules).Record;
         var isAbsentFromCell = !newest.Exists && state.Latest is null;
         if (isAbsentFromCell && owner.Role == ShardRole.Importing)
@@ -115,7 +116,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     /// </summary>
     public void Restore(KeyState state, PendingOperation pending, bool confirmed)
     {
-        var (placement, latest) = (context.Configuration.Placement, state.Latest!);
+        var placement = context.Configuration.Placement;
+        var latest = state.Latest!;
         var wasPulled = latest.Exists && latest.Modified.Ballot.Epoch < placement.Incarnation;
         var isUpToDate = wasPulled && latest.Modified >= pending.Request.Operation.ExpectedVersion;
         if (placement.AwaitsRestore && !isUpToDate)

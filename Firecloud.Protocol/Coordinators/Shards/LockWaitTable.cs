@@ -103,7 +103,8 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     /// <param name="tryTake">Receives a request and its arrival time. It must not add requests to the queue.</param>
     public void Take(LockQueue queue, Func<PendingOperation, long, bool> tryTake)
     {
-        var (waiters, kept) = (queue.Waiters, 0);
+        var waiters = queue.Waiters;
+        var kept = 0;
         for (var i = 0; i < waiters.Count; i++)
         {
             if (tryTake(waiters[i].Pending, waiters[i].ArrivedMs))
@@ -148,7 +149,8 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     private void Count(PendingOperation pending, int sign)
     {
         var bytes = sign * (pending.Request.Operation.SizeInBytes + pending.Request.Key.Length);
-        (_count, _bytes) = (_count + sign, _bytes + bytes);
+        _count += sign;
+        _bytes += bytes;
         ref var used = ref CollectionsMarshal.GetValueRefOrAddDefault(_byPrincipal, pending.PrincipalTag, out _);
         used = (used.Count + sign, used.Bytes + bytes);
         if (used.Count == 0)

@@ -64,7 +64,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     /// <summary>Creates the reply for a write that was chosen under the current ballot.</summary>
     public Reply ForWrite(Request request, AcceptCall call)
     {
-        var (record, decision) = (call.Record, call.Decision);
+        var record = call.Record;
+        var decision = call.Decision;
         if (request.Operation.Kind == OperationKind.Finish)
             return WithoutValue(request, record.Version);
         if (request.Operation.Kind == OperationKind.Lock)

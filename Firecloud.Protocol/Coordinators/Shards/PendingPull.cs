@@ -27,8 +27,14 @@ internal sealed class PendingPull : PendingRequest
     /// <param name="prepare">The Prepare call that found no record.</param>
     /// <param name="move">The location of the shard in the installed map.</param>
     public PendingPull(RecordCall prepare, ShardLocation move)
-        : base(prepare.Key, Operation.Pull(move.Epoch), PullTimeoutMs) =>
-        (_prepare, Cell, Flow, IsInternal, IsUrgent) = (prepare, move.Source!.Cell, Pulls, true, true);
+        : base(prepare.Key, Operation.Pull(move.Epoch), PullTimeoutMs)
+    {
+        _prepare = prepare;
+        Cell = move.Source!.Cell;
+        Flow = Pulls;
+        IsInternal = true;
+        IsUrgent = true;
+    }
 
     /// <summary>
     /// Gets or sets a callback that runs when this request to the source cell ends. Its Boolean argument is true on success.
@@ -60,7 +66,8 @@ internal sealed class PendingPull : PendingRequest
         if (nowMs < _waitEndMs.Value)
             return;
         Loader.RefuseWaiting(_prepare, ReplyStatus.Busy);
-        (_waitEndMs, _notifiedCount) = (nowMs + MaxWaitMs, 0);
+        _waitEndMs = nowMs + MaxWaitMs;
+        _notifiedCount = 0;
     }
 
     /// <summary>

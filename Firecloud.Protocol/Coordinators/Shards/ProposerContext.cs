@@ -22,13 +22,18 @@ internal sealed class ProposerContext
         ProposerContext? previous
     )
     {
-        (Configuration, Self, Boot, Limits, Rules) = (configuration, self, boot, limits, rules);
+        Configuration = configuration;
+        Self = self;
+        Boot = boot;
+        Limits = limits;
+        Rules = rules;
         Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
         DelayedAccepts = new DelayedAccepts(configuration.Votes.AllMembers, self, limits.AcceptDelayMs);
         Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
         Reachability = new Reachability(configuration, self);
-        (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
+        LastSequence = previous?.LastSequence ?? 0;
+        WallMs = previous?.WallMs ?? 0;
         Router = previous?.Router;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
@@ -40,10 +45,8 @@ internal sealed class ProposerContext
         var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         Pages = previous?.Pages ?? new PageThrottle();
-        (LockWaits, TransactionCounters) = (
-            new LockWaitTable(limits),
-            previous?.TransactionCounters ?? new TransactionCounters()
-        );
+        LockWaits = new LockWaitTable(limits);
+        TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
     }
 
     public Configuration Configuration { get; }

@@ -259,7 +259,10 @@ internal sealed class QuorumCallTable(
         if (call.Owner is not { } owner)
             return;
         if (owner.LastCall is { } last)
-            (last.Next, call.Previous) = (call, last);
+        {
+            last.Next = call;
+            call.Previous = last;
+        }
         owner.LastCall = call;
     }
 
@@ -271,7 +274,8 @@ internal sealed class QuorumCallTable(
             next.Previous = call.Previous;
         else if (call.Owner is { } owner)
             owner.LastCall = call.Previous;
-        (call.Previous, call.Next) = (null, null);
+        call.Previous = null;
+        call.Next = null;
     }
 
     // Adds bytes to a call's memory usage. The bytes are released when the call is removed.

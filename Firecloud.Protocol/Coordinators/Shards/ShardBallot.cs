@@ -59,7 +59,8 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
         _blindWritesAllowedAtMs = HighestSeen.IsNone ? context.NowMs : context.NowMs + context.Limits.BlindWriteDelayMs;
         // Without the boot ID, a restarted node could assign the same version to two values.
         _localBallot = new Ballot(context.Configuration.Epoch, nextRound, context.Self, context.Boot);
-        (IsOwner, HighestSeen) = (true, _localBallot);
+        IsOwner = true;
+        HighestSeen = _localBallot;
         return true;
     }
 

@@ -252,7 +252,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!_ballot.TryAcquire())
             return;
         Invariant.That(_keys.Count == 0);
-        (_consecutiveReads, _reclaimCall) = (0, null);
+        _consecutiveReads = 0;
+        _reclaimCall = null;
         _leaseStarts.OnBallotAcquired();
     }
 
@@ -314,7 +315,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <param name="confirmed">True if a quorum has confirmed the ballot since the request arrived.</param>
     public void ExecuteCached(KeyState state, PendingOperation pendingOperation, bool confirmed = false)
     {
-        var (request, operation) = (pendingOperation.Request, pendingOperation.Request.Operation);
+        var request = pendingOperation.Request;
+        var operation = pendingOperation.Request.Operation;
         if (operation.Kind == OperationKind.Check)
             Transactions.Check(state, pendingOperation, confirmed);
         else if (operation.Kind == OperationKind.Finish)
@@ -336,7 +338,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Replies and returns true if an earlier attempt of a write has been or may have been applied.</summary>
     public bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
-        var (request, latest) = (pendingOperation.Request, state.Latest!);
+        var request = pendingOperation.Request;
+        var latest = state.Latest!;
         if (request.Operation.IsRead)
             return false;
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
@@ -363,7 +366,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     private void ExecuteWrite(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
-        var (request, latest) = (pendingOperation.Request, state.Latest!);
+        var request = pendingOperation.Request;
+        var latest = state.Latest!;
         // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
         // replaced with a tombstone below.
         var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
@@ -409,7 +413,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private void CheckReportedExpiry(KeyState state)
     {
         state.NeedsExpiryCheck = false;
-        var (rules, latest) = (context.Rules, state.Latest!);
+        var rules = context.Rules;
+        var latest = state.Latest!;
         if (latest.Lock is { } held)
             context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, PrincipalTag: 0));
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))

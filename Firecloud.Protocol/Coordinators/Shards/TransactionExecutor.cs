@@ -51,7 +51,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// </summary>
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
-        var (latest, operation) = (state.Latest!, pending.Request.Operation);
+        var latest = state.Latest!;
+        var operation = pending.Request.Operation;
         // Reject the attempt's Lock requests that are still queued. Otherwise, they would lock the key until the lock times out.
         if (state.LockQueue is { } waiting)
             context.LockWaits.Take(waiting, (other, _) =>

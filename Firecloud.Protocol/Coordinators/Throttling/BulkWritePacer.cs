@@ -21,7 +21,10 @@ internal sealed class BulkWritePacer
     public void OnRequest(Operation operation, long nowMs)
     {
         if (nowMs >= _windowEndMs)
-            (_windowEndMs, _requests) = (nowMs + WindowMs, 0);
+        {
+            _windowEndMs = nowMs + WindowMs;
+            _requests = 0;
+        }
         if (operation.IsBulk)
             return;
         _requests++;

@@ -53,21 +53,32 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
     public void OnProgress(int items, long nowMs)
     {
         if (IsBehind(nowMs))
-            (_sampleItems, Excess) = (_sampleItems + items, Math.Max(0, Excess - items));
+        {
+            _sampleItems += items;
+            Excess = Math.Max(0, Excess - items);
+        }
         else
-            (_behindSinceMs, _sampleStartMs, _sampleItems, Excess) = (nowMs, nowMs, 0, 0);
+        {
+            _behindSinceMs = nowMs;
+            _sampleStartMs = nowMs;
+            _sampleItems = 0;
+            Excess = 0;
+        }
         _behindUntilMs = nowMs + MaxGapMs;
         if (nowMs - _sampleStartMs <= sampleMs)
             return;
         _msPerItem = Math.Min(maxMsPerItem, (double)(nowMs - _sampleStartMs) / _sampleItems);
-        (_sampleStartMs, _sampleItems, _limitedUntilMs) = (nowMs, 0, nowMs + releaseMs);
+        _sampleStartMs = nowMs;
+        _sampleItems = 0;
+        _limitedUntilMs = nowMs + releaseMs;
     }
 
     /// <summary>Records that the background work no longer has a backlog.</summary>
     /// <param name="msPerItem">The recent time per work item, used to correct an estimate that a pause has inflated.</param>
     public void OnCaughtUp(double msPerItem = double.PositiveInfinity)
     {
-        (_behindUntilMs, Excess) = (long.MinValue, 0);
+        _behindUntilMs = long.MinValue;
+        Excess = 0;
         if (msPerItem < _msPerItem / 3)
             _msPerItem *= 0.75;
     }
@@ -81,7 +92,10 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
             CountBusyGateways(nowMs);
         var pressure = (double)(_limitedUntilMs - nowMs) / releaseMs;
         if (IsBehind(nowMs) && _sampleStartMs > _behindSinceMs)
-            (pressure, Excess) = (Math.Min(2, 1 + ((nowMs - _behindSinceMs) / TightenMs)), Excess + writes);
+        {
+            pressure = Math.Min(2, 1 + ((nowMs - _behindSinceMs) / TightenMs));
+            Excess += writes;
+        }
         ref var usedUntilMs = ref CollectionsMarshal.GetValueRefOrAddDefault(_usedUntilMs, gateway, out _);
         var costMs = writes * _msPerItem * pressure * _busyGateways;
         usedUntilMs = Math.Min(Math.Max(usedUntilMs, nowMs) + costMs, nowMs + BurstMs + Reply.MaxDelayMs);
@@ -95,6 +109,7 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
             if (usedUntilMs <= nowMs)
                 _usedUntilMs.Remove(gateway);
         }
-        (_busyGateways, _nextCountMs) = (Math.Max(1, _usedUntilMs.Count), nowMs + BurstMs);
+        _busyGateways = Math.Max(1, _usedUntilMs.Count);
+        _nextCountMs = nowMs + BurstMs;
     }
 }

@@ -235,7 +235,9 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         var epoch = ReadVarint();
         if (epoch == 0)
             return true;
-        var (round, member, boot) = (ReadVarint(), ReadByte(), ReadFixed64());
+        var round = ReadVarint();
+        var member = ReadByte();
+        var boot = ReadFixed64();
         if (epoch > uint.MaxValue || round > Ballot.MaxRound || member >= (allowsAnyMember ? Votes.MaxMembers : memberCount))
             return false;
         ballot = new Ballot((uint)epoch, round, member, boot);

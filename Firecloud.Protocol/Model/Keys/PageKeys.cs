@@ -42,7 +42,9 @@ internal static class PageKeys
 
     public static bool TryParse(ReadOnlySpan<byte> page, out Key key, out UInt128 treeId, out ulong pageId)
     {
-        (key, treeId, pageId) = (default, 0, 0);
+        key = default;
+        treeId = 0;
+        pageId = 0;
         if (!Contains(page))
             return false;
         key = new Key(GetCollectionKey(page).ToArray());

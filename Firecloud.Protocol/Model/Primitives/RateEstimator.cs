@@ -28,7 +28,10 @@ internal sealed class RateEstimator
             _elapsedMs = (_elapsedMs * weight) + (nowMs - last.AtMs);
         }
         else
-            (_amount, _elapsedMs) = (0, 0);
+        {
+            _amount = 0;
+            _elapsedMs = 0;
+        }
         _last = (nowMs, completed);
     }
 

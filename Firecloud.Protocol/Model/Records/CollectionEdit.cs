@@ -133,7 +133,8 @@ internal static class CollectionEdit
     /// <returns><see cref="Outcome.Applied"/>, or the reason why the collection is unchanged.</returns>
     public static Outcome Apply(Operation edit, byte[]? before, out byte[]? after, out long number, out byte[]? removed)
     {
-        (after, removed) = (null, null);
+        after = null;
+        removed = null;
         var operand = edit.Value!;
         if (edit.Update!.Change != UpdateChange.EditCollection)
             return HashEdit.Apply(edit.Update.Change, before, operand, out after, out number);
@@ -184,7 +185,8 @@ internal static class CollectionEdit
     )
     {
         number = 0;
-        var (changes, increments) = (new ArrayBufferWriter<byte>(), options.HasFlag(ScoreOptions.Increment));
+        var changes = new ArrayBufferWriter<byte>();
+        var increments = options.HasFlag(ScoreOptions.Increment);
         var stored = new HashFields(before);
         for (var member = new HashFields(members); member.MoveNext(); )
         {
@@ -203,7 +205,8 @@ internal static class CollectionEdit
                     number = BitConverter.DoubleToInt64Bits(score);
                 else if (current is null || options.HasFlag(ScoreOptions.CountsUpdates))
                     number++;
-                (current, isChanged) = (score, true);
+                current = score;
+                isChanged = true;
             }
             if (isChanged)
                 HashValue.WriteField(changes, member.Name, CollectionValue.EncodeScore(current!.Value));

@@ -50,7 +50,8 @@ internal static class HashEdit
         out long number
     )
     {
-        (after, number) = (null, 0);
+        after = null;
+        number = 0;
         // Only the fields from the first to the last change are merged. The others are copied as two blocks.
         var output = new ArrayBufferWriter<byte>(Math.Max(1, fields.Length));
         var old = new HashFields(before);
@@ -62,7 +63,8 @@ internal static class HashEdit
             if (prefixBytes is null)
             {
                 old.Find(edits.Name);
-                (hasOld, prefixBytes) = (old.RemainingBytes > 0, (before?.Length ?? 0) - old.RemainingBytes);
+                hasOld = old.RemainingBytes > 0;
+                prefixBytes = (before?.Length ?? 0) - old.RemainingBytes;
             }
             for (; hasOld && old.Name.SequenceCompareTo(edits.Name) < 0; hasOld = old.MoveNext())
                 HashValue.WriteField(output, old.Name, old.Value);

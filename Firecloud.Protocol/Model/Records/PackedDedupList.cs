@@ -50,7 +50,8 @@ internal readonly struct PackedDedupList
     public static PackedDedupList Pack(Ballot ballot, RecordVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries)
     {
         Invariant.That(entries.Length <= Record.MaxRecentRequests);
-        var (bytes, highest) = (_scratch ??= new ByteWriter(Votes.MaxMembers, 0), dedupWatermark.Ballot.Node);
+        var bytes = _scratch ??= new ByteWriter(Votes.MaxMembers, 0);
+        var highest = dedupWatermark.Ballot.Node;
         bytes.Reset();
         bytes.WriteVersion(dedupWatermark);
         bytes.WriteByte((byte)entries.Length);

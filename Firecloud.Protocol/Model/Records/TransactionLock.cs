@@ -57,7 +57,8 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     {
         var id = TransactionId.Read(ref reader);
         reader.TryReadVersion(out var slotVersion, allowsAnyMember: true);
-        var (priority, timeoutMs) = (Math.Max(1, reader.ReadSigned()), (int)Math.Clamp(reader.ReadVarint(), 1, MaxTimeoutMs));
+        var priority = Math.Max(1, reader.ReadSigned());
+        var timeoutMs = (int)Math.Clamp(reader.ReadVarint(), 1, MaxTimeoutMs);
         reader.TryReadVersion(out var version);
         return new TransactionLock(id, slotVersion, priority, timeoutMs) { Version = version, WallMs = reader.ReadSigned() };
     }

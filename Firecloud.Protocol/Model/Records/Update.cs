@@ -250,7 +250,8 @@ internal sealed record Update
                     ? CreateWriteDecision(operation, record, sum, expiresAt)
                     : Decision.NoChange(Outcome.NotANumber);
         }
-        var (old, operand) = (record.Value ?? [], operation.Value!);
+        var old = record.Value ?? [];
+        var operand = operation.Value!;
         var start = Change switch
         {
             UpdateChange.Append => old.Length,
@@ -258,7 +259,8 @@ internal sealed record Update
             UpdateChange.SetBit => Offset / 8,
             _ => 0,
         };
-        var (bit, number) = (0x80 >> (Offset % 8), default(long?));
+        var bit = 0x80 >> (Offset % 8);
+        long? number = null;
         if (Change == UpdateChange.SetBit)
         {
             var currentByte = start < old.Length ? old[start] : 0;

@@ -77,20 +77,23 @@ internal sealed class KeyTransaction
     public KeyTransaction Save() => (KeyTransaction)MemberwiseClone();
 
     /// <summary>Undoes the operations since a call of <see cref="Save"/>.</summary>
-    public void Restore(KeyTransaction saved) =>
-        (_record, HasChanges, _expiry, _expiryOperation, ChangedTree) = (
-            saved._record,
-            saved.HasChanges,
-            saved._expiry,
-            saved._expiryOperation,
-            saved.ChangedTree
-        );
+    public void Restore(KeyTransaction saved)
+    {
+        _record = saved._record;
+        HasChanges = saved.HasChanges;
+        _expiry = saved._expiry;
+        _expiryOperation = saved._expiryOperation;
+        ChangedTree = saved.ChangedTree;
+    }
 
     /// <summary>
     /// Sets the current value to the encoded root of <see cref="ChangedTree"/>, replacing the placeholder value.
     /// </summary>
-    public void SetEncodedTree(byte[] root) =>
-        (_record, ChangedTree) = (CreateRecord(root, _record.ValueKind, _record.ExpiresAt, _record.LeaseMs), null);
+    public void SetEncodedTree(byte[] root)
+    {
+        _record = CreateRecord(root, _record.ValueKind, _record.ExpiresAt, _record.LeaseMs);
+        ChangedTree = null;
+    }
 
     /// <summary>Evaluates the next operation against the transaction's local state.</summary>
     /// <param name="operation">
@@ -105,7 +108,11 @@ internal sealed class KeyTransaction
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
         if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
-            (_record, _expiry, ChangedTree) = (Record.None, ExpiryRule.None, null);
+        {
+            _record = Record.None;
+            _expiry = ExpiryRule.None;
+            ChangedTree = null;
+        }
         var before = _record;
         var decision = operation.IsRead ? Decision.NoChange(Outcome.Applied) : operation.Decide(before, maxValueBytes, wallMs);
         if (decision.Writes)
@@ -145,9 +152,14 @@ internal sealed class KeyTransaction
             _ => ExpiryRule.None,
         };
         if (_record.Value is null)
+        {
             _expiry = ExpiryRule.None;
+        }
         else if (rule != ExpiryRule.Keep)
-            (_expiry, _expiryOperation) = (rule, operation);
+        {
+            _expiry = rule;
+            _expiryOperation = operation;
+        }
     }
 
     private static Record CreateRecord(byte[]? value, ValueKind valueKind, long expiresAt, long leaseMs) =>

@@ -71,7 +71,8 @@ internal static class CollectionValue
     /// <param name="type">The type of the collection. The default works for both sets and sorted sets.</param>
     public static CollectionMember[] Decode(byte[]? value, ValueKind type = ValueKind.SortedSet)
     {
-        var (members, index) = (new CollectionMember[HashValue.CountFields(value)], 0);
+        var members = new CollectionMember[HashValue.CountFields(value)];
+        var index = 0;
         for (var fields = new HashFields(value); fields.MoveNext(); )
             members[index++] = GetMember(value!, fields, type);
         return members;

@@ -13,15 +13,15 @@ internal readonly record struct TreeChild
     private const ulong MaxTotal = 1UL << 42;
 
     /// <summary>Creates a reference to an inline node.</summary>
-    public TreeChild(ArraySegment<byte> separator, TreeNode node) =>
-        (Separator, Node, Height, Count, Bytes, PageCount) = (
-            separator,
-            node,
-            node.Height,
-            node.Count,
-            node.Bytes,
-            node.PageCount
-        );
+    public TreeChild(ArraySegment<byte> separator, TreeNode node)
+    {
+        Separator = separator;
+        Node = node;
+        Height = node.Height;
+        Count = node.Count;
+        Bytes = node.Bytes;
+        PageCount = node.PageCount;
+    }
 
     /// <summary>Gets a lower bound for the keys in the subtree. It has no meaning in the first child of a node.</summary>
     public ArraySegment<byte> Separator { get; init; }

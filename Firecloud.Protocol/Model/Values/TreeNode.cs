@@ -14,13 +14,20 @@ internal sealed class TreeNode
     /// <summary>Creates a leaf.</summary>
     /// <param name="entries">The length-prefixed key and value of each entry.</param>
     /// <param name="count">The number of entries.</param>
-    public TreeNode(ArraySegment<byte> entries, long count) =>
-        (Entries, Count, Bytes, Size, InlineBytes) = (entries, count, entries.Count, entries.Count, entries.Count);
+    public TreeNode(ArraySegment<byte> entries, long count)
+    {
+        Entries = entries;
+        Count = count;
+        Bytes = entries.Count;
+        Size = entries.Count;
+        InlineBytes = entries.Count;
+    }
 
     /// <summary>Creates an interior node from one or more children.</summary>
     public TreeNode(TreeChild[] children)
     {
-        (Children, Height) = (children, children[0].Height + 1);
+        Children = children;
+        Height = children[0].Height + 1;
         foreach (ref readonly var child in children.AsSpan())
         {
             Count = TreeChild.CheckTotal((ulong)(Count + child.Count));

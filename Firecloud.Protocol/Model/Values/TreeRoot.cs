@@ -58,7 +58,8 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     public static TreeRoot Decode(ValueKind kind, byte[] value)
     {
         var reader = new ByteReader(value, 0, 0);
-        var (count, pageCount) = ((long)reader.ReadFixed64(), (long)reader.ReadFixed64());
+        var count = (long)reader.ReadFixed64();
+        var pageCount = (long)reader.ReadFixed64();
         var id = new UInt128(reader.ReadFixed64(), reader.ReadFixed64());
         var remaining = new ArraySegment<byte>(value)[^reader.Remaining.Length..];
         var indexes = new TreeChild[kind == ValueKind.SortedSetTree ? 2 : 1];

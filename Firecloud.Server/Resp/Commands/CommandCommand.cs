@@ -29,7 +29,8 @@ internal static class CommandCommand
     {
         if (call.Count == 1)
             return writer => WriteInfo(writer, CommandTable.Supported);
-        var (names, maxNames) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
+        var names = call.Arguments[2..];
+        var maxNames = call.Server.Settings.MaxPipeline;
         // Limit the number of command names per call, because a small request could otherwise produce a very large response.
         if (names.Length > maxNames)
             return Fail($"ERR COMMAND accepts at most {maxNames} command names per call (firecloud.advanced.resp.max-pipeline).");

@@ -118,7 +118,8 @@ internal sealed class ClientInput(PipeReader pipe)
     public async Task ReadAheadAsync()
     {
         var read = await pipe.ReadAsync();
-        (_examinedBytes, HasEnded) = (read.Buffer.Length, read.IsCompleted);
+        _examinedBytes = read.Buffer.Length;
+        HasEnded = read.IsCompleted;
         pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
     }
 

@@ -85,10 +85,8 @@ internal sealed class ClientOutput(
 
     private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {
-        var (socket, timeoutMs) = (
-            context.Features.Get<IConnectionSocketFeature>()?.Socket,
-            connection.Server.Settings.OutputTimeoutMs
-        );
+        var socket = context.Features.Get<IConnectionSocketFeature>()?.Socket;
+        var timeoutMs = connection.Server.Settings.OutputTimeoutMs;
         for (var ackedBefore = TcpProgress.GetAcknowledgedBytes(socket); ; )
         {
             try

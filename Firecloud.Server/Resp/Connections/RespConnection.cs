@@ -44,7 +44,10 @@ internal sealed class RespConnection : IClientContext
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
     {
-        (_server, _context, _slot, Session) = (server, context, slot, session);
+        _server = server;
+        _context = context;
+        _slot = slot;
+        Session = session;
         Account = new ClientAccount(server.Budget, slot.Address, principal: $"{(session.RemoteEndPoint as IPEndPoint)?.Address}")
         {
             Terminated = _termination.Token,

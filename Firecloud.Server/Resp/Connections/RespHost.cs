@@ -42,8 +42,10 @@ internal static class RespHost
             .WebHost.UseKestrelCore()
             .UseSockets(sockets =>
             {
-                (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer) = (true, false);
-                (sockets.MaxReadBufferSize, sockets.MaxWriteBufferSize) = (readAheadBytes, ClientOverhead.WriteBufferBytes);
+                sockets.UnsafePreferInlineScheduling = true;
+                sockets.WaitForDataBeforeAllocatingBuffer = false;
+                sockets.MaxReadBufferSize = readAheadBytes;
+                sockets.MaxWriteBufferSize = ClientOverhead.WriteBufferBytes;
             });
         // Override Kestrel's socket transport, except with TLS, whose handshakes would delay all clients of an event loop.
         if (Epoll.IsSupported && !usesTls)

@@ -66,7 +66,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
                 GC.GetGCMemoryInfo().TotalAvailableMemoryBytes
             );
         }
-        (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
+        MaxClients = limits.Clients;
+        Limiter = new ConnectionLimiter(limits);
         // Cap the pool at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
         InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);

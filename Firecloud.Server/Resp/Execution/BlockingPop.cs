@@ -50,7 +50,8 @@ internal sealed class BlockingPop(CommandCall call)
     {
         for (var isFirst = true; ; isFirst = false)
         {
-            var (mayFail, mayHaveElements) = (false, false);
+            var mayFail = false;
+            var mayHaveElements = false;
             foreach (var state in await queues.CheckAsync(waiter))
             {
                 mayFail |= state.Kind != ResultKind.Done || (state.Number > 0 && state.ValueKind != waiter.Type);

@@ -74,7 +74,8 @@ internal static class CommandRules
     // Refuses key access after a failed SELECT, because some clients ignore that error and would unknowingly use database 0.
     private static string? GetDatabaseError(CommandCall call)
     {
-        var (spec, session) = (call.Spec, call.Session);
+        var spec = call.Spec;
+        var session = call.Session;
         if (session.Database != 0 && UsesKeys(spec))
             return $"ERR {spec.Name} was refused, because this connection selected database {session.Database}, but Firecloud"
                 + " has only database 0. Send SELECT 0 first.";
@@ -103,7 +104,8 @@ internal static class CommandRules
     // run.
     private static string? Authorize(CommandCall call)
     {
-        var (spec, user) = (call.Spec, call.Session.User);
+        var spec = call.Spec;
+        var user = call.Session.User;
         var required =
             spec.Flags.HasFlag(CommandFlags.NoAuth) ? AccessLevel.None
             : call.IsAdmin ? AccessLevel.Admin

@@ -11,7 +11,8 @@ internal static class CommandTracking
     {
         if (call.Client.Notifications.Tracking is not { } tracking)
             return;
-        var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
+        var name = call.Spec.Name;
+        var transaction = call.Session.Transaction;
         var keepsCachingDecision = transaction is null
             ? name is "MULTI" or "CLIENT" && !call.IsRejected
             : name is not ("EXEC" or "DISCARD");

@@ -18,7 +18,8 @@ internal sealed class ExecCommand : StoreCommand
     public ExecCommand(CommandCall call, List<StoreCommand> commands, WatchedKeys? watched)
         : base(call)
     {
-        (_commands, _watched) = (commands, watched);
+        _commands = commands;
+        _watched = watched;
         foreach (var command in commands)
         {
             Keys.AddRange(command.Keys);

@@ -34,7 +34,8 @@ internal sealed class HotCollections
             slot.Score = Math.Clamp(slot.Score + (slot.Hash == hash && slot.EditCount > 0 ? OverlapScore : -1), 0, MaxScore);
             if (slot.Hash != hash && slot is not { EditCount: 0, Score: 0 })
                 return null;
-            (slot.Hash, slot.EditCount) = (hash, slot.EditCount + 1);
+            slot.Hash = hash;
+            slot.EditCount++;
             return index;
         }
     }

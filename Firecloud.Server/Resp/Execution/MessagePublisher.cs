@@ -27,7 +27,8 @@ internal static class MessagePublisher
         var nodes = server.Node.Configuration.Placement.Map.LiveCells.Sum(cell => cell.Members.Count());
         for (int start = 0, end; start < messages.Count; start = end)
         {
-            var (first, bytes) = (messages[start].Client, 0L);
+            var first = messages[start].Client;
+            var bytes = 0L;
             for (end = start; end < messages.Count && bytes < PartBytes; end++)
                 bytes += messages[end].Message.Size;
             if (!await TryReserveAsync(first, bytes))
@@ -61,14 +62,16 @@ internal static class MessagePublisher
 
     private static async Task SendPartAsync(ServerContext server, List<PendingMessage> part, IClientContext payer, long bytes)
     {
-        var (user, step) = (payer.Account.Flow.Principal, payer.Account.BeginStep());
+        var user = payer.Account.Flow.Principal;
+        var step = payer.Account.BeginStep();
         try
         {
             var publication = new Publication(user, part.ConvertAll(pending => pending.Message));
             server.Node.Publish(publication);
             var localDelivery = server.Channels.DeliverAsync(user, publication.Messages);
             step.End();
-            var (local, remote) = (await localDelivery, await publication.Task);
+            var local = await localDelivery;
+            var remote = await publication.Task;
             for (var i = 0; i < part.Count; i++)
                 part[i].Receivers = local[i] + remote[i];
         }

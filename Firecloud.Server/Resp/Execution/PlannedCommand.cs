@@ -28,7 +28,9 @@ internal sealed class PlannedCommand : StoreCommand
     public PlannedCommand(CommandCall call)
         : base(call)
     {
-        (_planned, _response, Publishes) = (call.Response, call.Response, call.Message is not null);
+        _planned = call.Response;
+        _response = call.Response;
+        Publishes = call.Message is not null;
         NeedsLock = call.FirstRequest is { NeedsTree: true, Operation.IsRead: false };
         Bytes = call.Message?.Message.Size ?? 0;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
@@ -78,7 +80,8 @@ internal sealed class PlannedCommand : StoreCommand
         operation = _interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
         var result = Skipped;
         var phase = operation is null ? null : workspace.TryRun(request.Key, operation, out result, mustBeShort: !Call.IsLong);
-        (request.Result, _interrupted) = (result, phase is null ? null : operation);
+        request.Result = result;
+        _interrupted = phase is null ? null : operation;
         Call.IsLong |= phase == Phase.LongOperation;
         return phase;
     }
@@ -95,7 +98,9 @@ internal sealed class PlannedCommand : StoreCommand
     /// <inheritdoc/>
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
-        var (valueBytes, selectedBefore, pagesBefore) = (0L, workspace.SelectedBytes, workspace.PageBytes);
+        var valueBytes = 0L;
+        var selectedBefore = workspace.SelectedBytes;
+        var pagesBefore = workspace.PageBytes;
         var hasDependentWrite = false;
         _interrupted = null;
         for (var request = Call.FirstRequest; request is not null; )

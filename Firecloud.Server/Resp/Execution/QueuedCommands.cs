@@ -44,7 +44,8 @@ internal sealed class QueuedCommands(IClientContext client)
 
     private string? GetRejectionReason(CommandCall call)
     {
-        var (spec, settings) = (call.Spec, call.Server.Settings);
+        var spec = call.Spec;
+        var settings = call.Server.Settings;
         var isForbidden = spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup;
         if (isForbidden)
             return $"ERR {spec.Name} is not allowed inside a transaction.";

@@ -66,7 +66,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (call is { FirstRequest: null, Message: null, Command: null })
             return;
-        var (expectedBefore, command) = (_expectedBytes, call.Command);
+        var expectedBefore = _expectedBytes;
+        var command = call.Command;
         HashSet<Key>? largeKeys = null;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
             AddUse(call.GetUse(request), request.Operation.Value?.Length ?? 0, ref largeKeys);
@@ -142,9 +143,14 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _direct.Clear();
         _useCounts.Clear();
         client.Account.Charge(-Interlocked.Exchange(ref _bytes, 0) - _queuedBytes);
-        (_operationCount, _expectedBytes, _queuedBytes, _hasWrites) = (0, 0, 0, false);
+        _operationCount = 0;
+        _expectedBytes = 0;
+        _queuedBytes = 0;
+        _hasWrites = false;
         Server.HotCollections.EndEdit(_hotEdit);
-        (_hotEdit, _sampleCount, _hasEdits) = (null, 0, false);
+        _hotEdit = null;
+        _sampleCount = 0;
+        _hasEdits = false;
     }
 
     /// <summary>Frees the capacity that a large batch has left behind.</summary>
@@ -206,7 +212,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (operation is not CollectionOperation && operation.Update is null)
             return;
-        var (needsLock, values) = (CollectionOperation.NeedsGroup(operation), Server.Node.LargeValues);
+        var needsLock = CollectionOperation.NeedsGroup(operation);
+        var values = Server.Node.LargeValues;
         if (CollectionEdit.GetEditedType(operation) is { } type)
         {
             _hasEdits = true;
@@ -296,7 +303,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     private async Task RunInGroupsAsync(List<StoreCommand> commands)
     {
-        var (reservedBytes, wantedBytes) = (_expectedBytes, 0L);
+        var reservedBytes = _expectedBytes;
+        var wantedBytes = 0L;
         while (commands.Count > 0)
         {
             var refusal = await FenceAsync();
@@ -313,8 +321,10 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 RunsAlone = runsAlone,
             };
             await pipeline.RunAsync();
-            (commands, _writeToFence) = (commands[pipeline.CompletedCount..], IsOrdered ? pipeline.WriteToFence : null);
-            (reservedBytes, wantedBytes) = (pipeline.ReservedBytes, pipeline.WantedBytes);
+            commands = commands[pipeline.CompletedCount..];
+            _writeToFence = IsOrdered ? pipeline.WriteToFence : null;
+            reservedBytes = pipeline.ReservedBytes;
+            wantedBytes = pipeline.WantedBytes;
         }
     }
 
@@ -343,7 +353,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private Task SubmitDirectAsync()
     {
         var done = new TaskCompletionSource(); // Continuations run inline, on the scheduler that OnCompleted selects.
-        (_completion, _pendingCount) = (done, _direct.Count);
+        _completion = done;
+        _pendingCount = _direct.Count;
         if (_isAbandoned)
             done.TrySetCanceled();
         else if (_direct.Count == 1 || _sequence is not null)

@@ -31,7 +31,9 @@ internal sealed class RespPipeline : Pipeline
     public RespPipeline(IClientContext client, List<StoreCommand> commands, long reservedBytes)
         : base(commands, client.Server.Groups.CreatePriority())
     {
-        (Client, ReservedBytes, MayLock) = (client, reservedBytes, client.Session.MayWrite);
+        Client = client;
+        ReservedBytes = reservedBytes;
+        MayLock = client.Session.MayWrite;
     }
 
     public IClientContext Client { get; }
@@ -67,7 +69,8 @@ internal sealed class RespPipeline : Pipeline
     /// <exception cref="OperationCanceledException">The connection has ended, and the outcome is unknown.</exception>
     public async Task RunAsync()
     {
-        var (commands, startedAt) = (Commands, Stopwatch.GetTimestamp());
+        var commands = Commands;
+        var startedAt = Stopwatch.GetTimestamp();
         using (Client.Account.Terminated.UnsafeRegister(static state => ((RespPipeline)state!).Fail(null), this))
         {
             Client.Server.Groups.Submit(this);
@@ -76,10 +79,12 @@ internal sealed class RespPipeline : Pipeline
         ChangeWorkspace(null);
         _readBytes = 0;
         UpdateCharge();
-        var (latency, completed) = (Stopwatch.GetElapsedTime(startedAt), new List<CompletedRequest>(CompletedCount));
+        var latency = Stopwatch.GetElapsedTime(startedAt);
+        var completed = new List<CompletedRequest>(CompletedCount);
         for (var i = 0; i < CompletedCount; i++)
         {
-            var (command, result) = ((StoreCommand)commands[i], commands[i].Result!.Value);
+            var command = (StoreCommand)commands[i];
+            var result = commands[i].Result!.Value;
             command.SetResponse(result);
             if (command.Keys.Count > 0 && result.Reason != RefusalCode.BadRequest)
                 completed.Add(CompletedRequest.From(command.Kind, result, latency));
@@ -147,7 +152,11 @@ internal sealed class RespPipeline : Pipeline
     /// <summary>
     /// Defers a command that reads many collection elements, so that the connection resubmits it in a pipeline of its own.
     /// </summary>
-    public void DeferLongRead(StoreCommand command) => (command.IsDeferred, WantedBytes) = (true, LongReadBytes);
+    public void DeferLongRead(StoreCommand command)
+    {
+        command.IsDeferred = true;
+        WantedBytes = LongReadBytes;
+    }
 
     /// <inheritdoc/>
     public override OperationResult? ChargeReads(long bytes)
@@ -172,9 +181,14 @@ internal sealed class RespPipeline : Pipeline
     private void Reserve(StoreCommand command, long bytes)
     {
         if (Client.Account.Reservation.TryGrowTo(bytes))
+        {
             ReservedBytes = bytes;
+        }
         else
-            (command.IsDeferred, WantedBytes) = (true, bytes);
+        {
+            command.IsDeferred = true;
+            WantedBytes = bytes;
+        }
     }
 
     // Switches to the next transaction's copy of the keys, and stops charging the client for the values that the previous
@@ -187,7 +201,8 @@ internal sealed class RespPipeline : Pipeline
             command.Retained = (command.Retained.ResponseBytes, 0);
         }
         _evaluated.Clear();
-        (_workspace, _writtenBytes) = (workspace, 0);
+        _workspace = workspace;
+        _writtenBytes = 0;
     }
 
     // Client-side caching (CLIENT TRACKING) recognizes the client's own writes by their versions.

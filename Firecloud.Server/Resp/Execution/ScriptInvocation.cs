@@ -31,11 +31,15 @@ internal sealed class ScriptInvocation : StoreCommand
     public ScriptInvocation(CommandCall call, Script script, int keyCount)
         : base(call)
     {
-        (Script, _keyCount) = (script, keyCount);
-        (User, Flow, Protocol) = (call.Server.GetScripts(call.Session), call.Account.Flow, call.Session.Protocol);
+        Script = script;
+        _keyCount = keyCount;
+        User = call.Server.GetScripts(call.Session);
+        Flow = call.Account.Flow;
+        Protocol = call.Session.Protocol;
         IsReadOnly = script.IsReadOnly || call.Spec.Flags.HasFlag(CommandFlags.ReadOnly);
         MayWrite = !IsReadOnly && call.Session.MayWrite;
-        (MayUseAnyKey, Publishes) = (true, script.Publishes);
+        MayUseAnyKey = true;
+        Publishes = script.Publishes;
         // Queue calls of the same script behind each other, because they probably use the same undeclared keys.
         UndeclaredKeys = script.UsesUndeclaredKeys ? ReservedKeys.Create(script.Hash) : null;
         foreach (var key in KeyArguments)
@@ -89,7 +93,8 @@ internal sealed class ScriptInvocation : StoreCommand
         try
         {
             await run.ExecuteAsync();
-            (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages, run.ReplacedKeys), run.WrittenKeys);
+            _lastRun = (run.Response, run.Messages, run.ReplacedKeys);
+            Call.WrittenKeys = run.WrittenKeys;
             Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
             // Abort if the connection has closed, because the audit entry written on close may lack this run's written keys.
             Interlocked.MemoryBarrier();
@@ -97,7 +102,8 @@ internal sealed class ScriptInvocation : StoreCommand
         }
         catch
         {
-            (_lastRun, Call.WrittenKeys) = (default, null);
+            _lastRun = default;
+            Call.WrittenKeys = null;
             throw;
         }
     }

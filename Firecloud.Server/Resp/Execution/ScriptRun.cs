@@ -61,7 +61,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         LuaInterpreter? interpreter = null;
         try
         {
-            var (step, time) = (LuaStep.Paused, TimeSpan.Zero);
+            var step = LuaStep.Paused;
+            var time = TimeSpan.Zero;
             while (step != LuaStep.Done)
             {
                 var command = _interrupted?.Command;
@@ -201,7 +202,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private void CountWrite(Key key)
     {
         var bytes = key.Length + (workspace.Run(key, Operation.Get).Value?.Length ?? 0);
-        (_retainedBytes, _writtenBytesByKey[key]) = (_retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key), bytes);
+        _retainedBytes = _retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key);
+        _writtenBytesByKey[key] = bytes;
         if (_retainedBytes > Settings.MaxMemoryBytes)
             throw LuaInterpreter.CreateMemoryError(Settings);
     }

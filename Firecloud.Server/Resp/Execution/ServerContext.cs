@@ -22,7 +22,10 @@ internal abstract class ServerContext
 
     protected ServerContext(ActorSystem system, FirecloudNode node, UserRegistry users, TimeProvider time)
     {
-        (Node, Settings, Users, Time) = (node, node.Settings.Resp, users, time);
+        Node = node;
+        Settings = node.Settings.Resp;
+        Users = users;
+        Time = time;
         StartedMs = time.MonotonicMs();
         Log = Logging.GetLogger(system, "resp");
         Warnings = new ClientWarnings(Log, time);
@@ -31,7 +34,8 @@ internal abstract class ServerContext
         Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), output, timeout, time);
         PublishReservations = Reservation.CreatePool(Math.Min(Settings.MemoryBytes / 4, 8 << 20), time);
         Channels = new ChannelHub(Work, node.Counters);
-        (ScanAnchors, Groups) = (new ScanAnchors(node), new GroupExecutor(this));
+        ScanAnchors = new ScanAnchors(node);
+        Groups = new GroupExecutor(this);
         Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, time, text => Warnings.LogWarning(315, text));
         Audit = new AuditLog(node.Settings.Security.Audit, Log, time);
     }

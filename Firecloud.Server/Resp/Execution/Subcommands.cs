@@ -25,7 +25,8 @@ internal static class Subcommands
     /// <param name="call">The command, whose first argument is the subcommand name.</param>
     public static ResponseWriter HandleUnmatched(CommandCall call)
     {
-        var (spec, name) = (call.Spec, call.Text(1).ToUpperInvariant());
+        var spec = call.Spec;
+        var name = call.Text(1).ToUpperInvariant();
         if (name == "HELP" && call.Count == 2)
             return Help(spec);
         var error =

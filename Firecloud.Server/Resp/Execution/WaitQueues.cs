@@ -142,8 +142,10 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
     private void Offer(KeyQueue queue, in OperationResult state)
     {
-        var (remaining, nowMs) = (state.ValueKind is ValueKind.List or ValueKind.SortedSet ? state.Number : 0, NowMs);
-        (queue.Count, queue.FailingSinceMs) = (remaining, null);
+        var remaining = state.ValueKind is ValueKind.List or ValueKind.SortedSet ? state.Number : 0;
+        var nowMs = NowMs;
+        queue.Count = remaining;
+        queue.FailingSinceMs = null;
         for (var node = queue.Waiters.First; node is not null && remaining > 0; node = node.Next)
         {
             if (node.Value.Type != state.ValueKind)
@@ -213,7 +215,8 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
     private void Poll()
     {
-        for (var (remaining, budget) = (_polled.Count, MaxPollsPerTick); remaining > 0 && budget > 0; remaining--)
+        var budget = MaxPollsPerTick;
+        for (var remaining = _polled.Count; remaining > 0 && budget > 0; remaining--)
         {
             var queue = _polled.First!.Value;
             _polled.RemoveFirst();
@@ -334,7 +337,8 @@ internal sealed class Waiter(CommandCall call, Key[] keys)
     {
         if (IsWoken)
             return;
-        (WokenMs, IsWoken) = (nowMs, true);
+        WokenMs = nowMs;
+        IsWoken = true;
         Client.Wake();
     }
 

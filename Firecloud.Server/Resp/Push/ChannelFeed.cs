@@ -24,8 +24,11 @@ internal sealed class ChannelFeed
     private readonly DeliveryQueue<Delivery> _queue;
     private readonly NodeCounters _counters;
 
-    public ChannelFeed(FairWorkQueue work, string user, NodeCounters counters) =>
-        (_queue, _counters) = (new(work, user, Process), counters);
+    public ChannelFeed(FairWorkQueue work, string user, NodeCounters counters)
+    {
+        _queue = new(work, user, Process);
+        _counters = counters;
+    }
 
     /// <summary>Queues messages.</summary>
     public void Post(List<DeliveryTarget> targets) => Post(new Delivery(targets));
@@ -44,9 +47,13 @@ internal sealed class ChannelFeed
 
     private void Post(Delivery delivery)
     {
-        var (bytes, previous) = (0L, -1);
+        var bytes = 0L;
+        var previous = -1;
         foreach (var target in delivery.Targets)
-            (bytes, previous) = (bytes + TargetBytes + (target.Index == previous ? 0 : target.Message.Size), target.Index);
+        {
+            bytes = bytes + TargetBytes + (target.Index == previous ? 0 : target.Message.Size);
+            previous = target.Index;
+        }
         var discarded = _queue.Add(delivery, bytes);
         if (discarded.Count == 0)
             return;

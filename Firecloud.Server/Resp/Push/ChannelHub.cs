@@ -139,7 +139,8 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     // Counts a channel's subscribers plus the user's own matching patterns. Sets HasMore if there are too many to examine.
     private SubscriptionPage CountReceivers(string user, byte[] channel)
     {
-        var (count, budget) = (CountSubscribers(channel), (long)MaxQueryPatternBytes);
+        var count = CountSubscribers(channel);
+        var budget = (long)MaxQueryPatternBytes;
         var patterns = Enumerable
             .Range(0, Math.Min(channel.Length, MaxIndexedPrefixBytes) + 1)
             .SelectMany(length => _patternsByPrefix.Find(channel.AsSpan(0, length)))
@@ -174,7 +175,8 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             var prefix = Glob.GetLiteralPrefix(subscription.Name);
             var length = Math.Min(prefix.Length, MaxIndexedPrefixBytes);
             _patternsByPrefix.Update(prefix[..length], subscription, change > 0);
-            var (bit, isUsed) = (1UL << length, (_prefixLengthUses[length] += change) > 0);
+            var bit = 1UL << length;
+            var isUsed = (_prefixLengthUses[length] += change) > 0;
             Volatile.Write(ref _prefixLengths, isUsed ? _prefixLengths | bit : _prefixLengths & ~bit);
             _patternUses.Add(subscription.Name, change);
             _patternUsesByUser.GetOrAdd(subscription.User.Name, _ => new()).Add(subscription.Name, change);

@@ -183,7 +183,8 @@ internal sealed class ClientNotifications(
     /// </returns>
     public bool OnMessage(Subscription subscription, ChannelMessage message)
     {
-        var ((channel, payload), pattern) = (message, subscription.IsPattern ? subscription.Name : null);
+        var (channel, payload) = message;
+        var pattern = subscription.IsPattern ? subscription.Name : null;
         lock (_lock)
         {
             if (subscription.HasEnded || client.IsAborted || !CanSee(channel))
@@ -233,7 +234,9 @@ internal sealed class ClientNotifications(
     public ValueTask WriteAsync(RespWriter writer, int protocol)
     {
         // CLIENT REPLY OFF suppresses only responses and not notifications. The next response mutes the writer again.
-        (writer.Protocol, writer.IsMuted, MustPrecedeResponse) = (protocol, false, false);
+        writer.Protocol = protocol;
+        writer.IsMuted = false;
+        MustPrecedeResponse = false;
         var isWoken = Volatile.Read(ref _isWakePending) != 0 && Interlocked.Exchange(ref _isWakePending, 0) != 0;
         if (isWoken)
             return WriteQueuedAsync(writer);
@@ -247,7 +250,9 @@ internal sealed class ClientNotifications(
         DisableTracking();
         lock (_lock)
         {
-            (_watchedPrefix, _pendingMessages, _pendingBytes) = (null, [], 0);
+            _watchedPrefix = null;
+            _pendingMessages = [];
+            _pendingBytes = 0;
             _subscriptions.Clear();
             _channels.Clear();
             _patterns.Clear();
@@ -306,7 +311,8 @@ internal sealed class ClientNotifications(
 
     private void OnSubscriptionsChanged(long addedBytes)
     {
-        (_subscriptionBytes, _patternsByPrefix) = (_subscriptionBytes + addedBytes, null);
+        _subscriptionBytes += addedBytes;
+        _patternsByPrefix = null;
         ClientOverhead.Trim(_channels);
         ClientOverhead.Trim(_patterns);
         UpdateMemoryUsage();

@@ -85,7 +85,9 @@ internal sealed class ClientTracking(ClientAccount account)
     {
         lock (_lock)
         {
-            (Mode, IsNoLoop, HasCachingRequest) = (mode, isNoLoop, false);
+            Mode = mode;
+            IsNoLoop = isNoLoop;
+            HasCachingRequest = false;
             _prefixes = _prefixes.Keys.Union(prefixes).ToDictionary(p => p, Encoding.UTF8.GetBytes);
             // Each prefix is stored as UTF-8 and as UTF-16.
             account.SetUsage(ref _prefixBytes, _prefixes.Values.Sum(p => (3L * p.Length) + EntryOverheadBytes));
@@ -244,7 +246,8 @@ internal sealed class ClientTracking(ClientAccount account)
     {
         lock (_lock)
         {
-            (_mustInvalidateAll, _changes) = (true, []);
+            _mustInvalidateAll = true;
+            _changes = [];
             _readKeys.Clear();
             _readKeys.TrimExcess();
             _ownChanges.Clear();
@@ -277,7 +280,8 @@ internal sealed class ClientTracking(ClientAccount account)
             }
             if (_changes.Count == 0)
                 return [];
-            var (changes, keys) = (_changes, new List<byte[]?>());
+            var changes = _changes;
+            var keys = new List<byte[]?>();
             _changes = [];
             foreach (var change in changes)
             {

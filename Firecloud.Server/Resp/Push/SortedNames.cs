@@ -24,7 +24,9 @@ internal sealed class SortedNames
     /// <summary>Returns the first names in an interval, up to about the given size, without scanning the other names.</summary>
     public SubscriptionPage GetPage(KeyInterval interval, int maxBytes)
     {
-        var (names, page, bytes) = (_names, new List<byte[]>(), 0);
+        var names = _names;
+        var page = new List<byte[]>();
+        var bytes = 0;
         var first = names.IndexOf(interval.Start);
         for (var i = first < 0 ? ~first : first; i < names.Count && interval.Contains(names[i]); i++)
         {

@@ -49,7 +49,8 @@ internal sealed class SubscriptionIndex
     /// <summary>Adds or removes a subscription.</summary>
     public void Update(byte[] name, Subscription subscription, bool isAdded)
     {
-        var (before, user) = (Find(name), subscription.User);
+        var before = Find(name);
+        var user = subscription.User;
         var own = Array.Find(before, group => group.User == user)?.Subscriptions ?? [];
         own = isAdded ? own.Add(subscription) : own.Remove(subscription);
         var after = Array.FindAll(before, group => group.User != user);

@@ -93,7 +93,9 @@ internal sealed class LuaInterpreter : IDisposable
 
     public LuaInterpreter(ScriptSettings settings)
     {
-        (_settings, _allocate, _hook) = (settings, Allocate, OnHook);
+        _allocate = Allocate;
+        _hook = OnHook;
+        _settings = settings;
         _main = new Lua(_allocate, 0);
 #pragma warning disable CA1816 // Lua's finalizer would call the allocator, whose delegate may already have been collected.
         GC.SuppressFinalize(_main);
@@ -143,8 +145,12 @@ internal sealed class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The arguments exceed the memory limit.</exception>
     public void Start(Script script, ReadOnlySpan<byte[]> keys, ReadOnlySpan<byte[]> arguments, int protocol)
     {
-        (_instructions, _refusedAllocations, _refusedSize, _pushedValues) = (0, 0, 0, 5);
-        (_hasOversizedTable, HasLargeObjects) = (false, false);
+        _instructions = 0;
+        _refusedAllocations = 0;
+        _refusedSize = 0;
+        _pushedValues = 5;
+        _hasOversizedTable = false;
+        HasLargeObjects = false;
         SetHookInterval(MaxHookInterval);
         _main.PushCopy(RunnerIndex);
         Invariant.That(PushCompiled(script) is null);
@@ -159,9 +165,13 @@ internal sealed class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The script has exceeded a limit, or needs a missing feature.</exception>
     public LuaStep Resume()
     {
-        (_isRunning, _isPaused, _refusedAllocations, _resumedAt) = (true, false, 0, Stopwatch.GetTimestamp());
+        _isRunning = true;
+        _isPaused = false;
+        _refusedAllocations = 0;
+        _resumedAt = Stopwatch.GetTimestamp();
         var status = _thread.Resume(null, _pushedValues, out var results);
-        (_isRunning, _pushedValues) = (false, 0);
+        _isRunning = false;
+        _pushedValues = 0;
         if (_instructions > _settings.MaxInstructions)
             throw new ScriptStoppedException(
                 $"The script executed more than {_settings.MaxInstructions} instructions (firecloud.resp.scripts.max-instructions). Do less work in each script."
@@ -188,7 +198,8 @@ internal sealed class LuaInterpreter : IDisposable
     public byte[][] GetRequest()
     {
         const int ListIndex = 2;
-        var (arguments, bytes) = (new byte[_thread.RawLen(ListIndex)][], 0L);
+        var arguments = new byte[_thread.RawLen(ListIndex)][];
+        var bytes = 0L;
         for (var i = 0; i < arguments.Length; i++)
         {
             _thread.RawGetInteger(ListIndex, i + 1);

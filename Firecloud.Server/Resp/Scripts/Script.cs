@@ -24,8 +24,12 @@ internal sealed partial class Script
     // scope.
     private const string Prologue = "local _ENV, __join, __len51, __mod51, __returned = ...; ";
 
-    private Script(string hash, ReadOnlyMemory<byte> source, bool isReadOnly) =>
-        (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
+    private Script(string hash, ReadOnlyMemory<byte> source, bool isReadOnly)
+    {
+        Hash = hash;
+        Source = source;
+        IsReadOnly = isReadOnly;
+    }
 
     /// <summary>Gets the SHA-1 hash of the original text, in lower-case hexadecimal digits.</summary>
     public string Hash { get; }
@@ -64,11 +68,15 @@ internal sealed partial class Script
             throw new ScriptStoppedException(
                 $"The script has {text.Length} bytes, but the limit is {MaxBytes}. Pass data in ARGV."
             );
-        var (source, branches) = (Encoding.Latin1.GetString(text), 0);
+        var source = Encoding.Latin1.GetString(text);
+        var branches = 0;
         var header = source.StartsWith("#!", StringComparison.Ordinal) ? source.Split('\n', 2)[0] : "";
         if (header.Length > 0 && !Header().IsMatch(header))
             throw new ScriptStoppedException("The first line of the script is invalid. Use #!lua, optionally with flags=FLAG,….");
-        var (body, locals, isDeclaring, previousEnd) = (source[header.Length..], 0, false, 0);
+        var body = source[header.Length..];
+        var locals = 0;
+        var isDeclaring = false;
+        var previousEnd = 0;
         foreach (var match in Token().EnumerateMatches(body))
         {
             var token = body.AsSpan(match.Index, match.Length);
@@ -98,12 +106,15 @@ internal sealed partial class Script
     /// <summary>Returns the script in Lua 5.4, with the same line numbers as the original.</summary>
     public byte[] Translate()
     {
-        var (body, line, counted) = (Encoding.Latin1.GetString(Source.Span), 1, 0);
+        var body = Encoding.Latin1.GetString(Source.Span);
+        var line = 1;
+        var counted = 0;
         return Encoding.Latin1.GetBytes(Prologue + Token().Replace(body, Replace));
 
         string Replace(Match token)
         {
-            (line, counted) = (line + body.AsSpan(counted..token.Index).Count('\n'), token.Index);
+            line = line + body.AsSpan(counted..token.Index).Count('\n');
+            counted = token.Index;
             return TranslateToken(token.Value, line);
         }
     }
@@ -111,12 +122,15 @@ internal sealed partial class Script
     // A conservative check that returns false only if every redis call discards its result or is not a PUBLISH.
     private static bool MayUsePublishResult(string body)
     {
-        var (previousEnd, openTables, expectsOperand) = (0, 0, false);
+        var previousEnd = 0;
+        var openTables = 0;
+        var expectsOperand = false;
         foreach (var match in Token().EnumerateMatches(body))
         {
             var gap = body.AsSpan(previousEnd..match.Index).Trim();
             var token = body.AsSpan(match.Index, match.Length);
-            (previousEnd, openTables) = (match.Index + match.Length, openTables + gap.Count('{') - gap.Count('}'));
+            previousEnd = match.Index + match.Length;
+            openTables = openTables + gap.Count('{') - gap.Count('}');
             if (!gap.IsEmpty)
                 expectsOperand = gap[^1] is not (')' or ']' or '}' or ';');
             if (

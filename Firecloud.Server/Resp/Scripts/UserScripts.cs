@@ -52,7 +52,8 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
             return cached;
         try
         {
-            var (script, interpreter) = (Script.Parse(text), Rent());
+            var script = Script.Parse(text);
+            var interpreter = Rent();
             var syntaxError = interpreter.Compile(script);
             Return(interpreter);
             error = syntaxError is null ? null : $"ERR Error compiling script (new function): {syntaxError}";
@@ -107,7 +108,10 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
     {
         var elapsed = Stopwatch.GetElapsedTime(startedAt);
         lock (_lock)
-            (_used, _usedInline) = (_used + elapsed, work.IsCurrentThread ? _usedInline : _usedInline + elapsed);
+        {
+            _used += elapsed;
+            _usedInline = work.IsCurrentThread ? _usedInline : _usedInline + elapsed;
+        }
         return elapsed;
     }
 
@@ -124,7 +128,8 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
             if (_used < Slice && (!isExpensive || work.IsCurrentThread))
                 return null;
             var turn = work.TakeTurn(flow, _used, _usedInline);
-            (_used, _usedInline) = (TimeSpan.Zero, TimeSpan.Zero);
+            _used = TimeSpan.Zero;
+            _usedInline = TimeSpan.Zero;
             return turn;
         }
     }

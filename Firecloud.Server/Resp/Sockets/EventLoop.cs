@@ -93,7 +93,10 @@ internal sealed class EventLoop : PipeScheduler, IAsyncDisposable
             ReadSockets();
             actors.Run();
             lock (_gate)
-                (_running, _scheduled, isLastIteration) = (_scheduled, _running, _isStopping);
+            {
+                (_running, _scheduled) = (_scheduled, _running);
+                isLastIteration = _isStopping;
+            }
             foreach (var (action, state) in _running)
                 action(state);
             _running.Clear();

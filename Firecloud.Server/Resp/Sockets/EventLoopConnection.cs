@@ -28,10 +28,16 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
     /// <param name="inputOptions">The options of the input pipe, whose threshold limits the bytes that are read ahead.</param>
     public EventLoopConnection(Socket socket, EventLoop loop, PipeOptions inputOptions)
     {
-        (socket.NoDelay, socket.Blocking) = (true, false);
-        (Socket, _loop, _input, _output) = (socket, loop, new Pipe(inputOptions), new SocketWriter(socket));
-        (LocalEndPoint, RemoteEndPoint) = (socket.LocalEndPoint, socket.RemoteEndPoint);
-        (Transport, ConnectionClosed) = (this, _inputEnded.Token);
+        socket.NoDelay = true;
+        socket.Blocking = false;
+        Socket = socket;
+        _loop = loop;
+        _input = new Pipe(inputOptions);
+        _output = new SocketWriter(socket);
+        LocalEndPoint = socket.LocalEndPoint;
+        RemoteEndPoint = socket.RemoteEndPoint;
+        Transport = this;
+        ConnectionClosed = _inputEnded.Token;
         Features.Set<IConnectionSocketFeature>(this);
         Features.Set<PipeScheduler>(loop);
         loop.Schedule(_ => StartReading(), null);

@@ -67,7 +67,8 @@ internal sealed class SocketWriter(Socket socket) : PipeWriter
     private ArraySegment<byte> TakeBuffer()
     {
         var taken = new ArraySegment<byte>(_buffer, 0, _length);
-        (_buffer, _length) = ([], 0);
+        _buffer = [];
+        _length = 0;
         return taken;
     }
 

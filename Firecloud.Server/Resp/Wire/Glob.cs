@@ -35,15 +35,18 @@ internal static class Glob
     /// </summary>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, ref long budget, bool ignoreCase = false)
     {
-        var (patternIndex, textIndex) = (0, 0);
+        var patternIndex = 0;
+        var textIndex = 0;
         // The positions to resume from after a mismatch: the pattern index after the last asterisk, and the end of the text
         // matched by that asterisk.
-        var (afterStar, starTextEnd) = (-1, 0);
+        var afterStar = -1;
+        var starTextEnd = 0;
         while (textIndex < text.Length && --budget >= 0)
         {
             if (patternIndex < pattern.Length && pattern[patternIndex] == '*')
             {
-                (afterStar, starTextEnd) = (++patternIndex, textIndex);
+                afterStar = ++patternIndex;
+                starTextEnd = textIndex;
                 continue;
             }
             var next = patternIndex;
@@ -51,12 +54,14 @@ internal static class Glob
             budget -= next - patternIndex;
             if (isMatch)
             {
-                (patternIndex, textIndex) = (next, textIndex + 1);
+                patternIndex = next;
+                textIndex++;
                 continue;
             }
             if (afterStar < 0)
                 return false;
-            (patternIndex, textIndex) = (afterStar, ++starTextEnd);
+            patternIndex = afterStar;
+            textIndex = ++starTextEnd;
         }
         return pattern[patternIndex..].IndexOfAnyExcept((byte)'*') < 0;
     }
@@ -103,7 +108,8 @@ internal static class Glob
         {
             if (pattern[patternIndex] == '\\' && patternIndex + 1 < pattern.Length)
                 patternIndex++;
-            var (low, high) = (FoldCase(pattern[patternIndex], ignoreCase), FoldCase(pattern[patternIndex], ignoreCase));
+            var low = FoldCase(pattern[patternIndex], ignoreCase);
+            var high = FoldCase(pattern[patternIndex], ignoreCase);
             if (patternIndex + 2 < pattern.Length && pattern[patternIndex + 1] == '-')
             {
                 patternIndex += 2;

@@ -100,21 +100,21 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
         // Keep the leading arguments to identify the command in the audit log. Keep only short ones, because they no longer count
         // toward the client's memory limit.
         byte[][] kept = [.. _arguments.Take(Math.Min(_parsedCount, MaxKeptArguments)).TakeWhile(a => a.Length <= MaxKeptBytes)];
-        (_discardReason, _arguments) = (
-            reason,
+        _discardReason = reason;
+        _arguments =
             kept.Length > 0
                 ? kept
                 :
                 [
                     [],
-                ]
-        );
+                ];
     }
 
     /// <summary>Returns the bytes that were skipped since the previous call, including the overhead per argument.</summary>
     public long TakeDiscardedBytes()
     {
-        (var bytes, _discardedBytes) = (_discardedBytes, 0);
+        var bytes = _discardedBytes;
+        _discardedBytes = 0;
         return bytes;
     }
 
@@ -123,7 +123,8 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     /// <param name="command">Receives the command name followed by its arguments.</param>
     public ParseStatus TryRead(ref ReadOnlySequence<byte> input, out byte[][] command)
     {
-        (command, Rejection) = ([], null);
+        command = [];
+        Rejection = null;
         while (Error is null)
         {
             if (_argumentCount == 0)
@@ -151,9 +152,14 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
             }
             else
             {
-                (command, Rejection) = (_arguments, _discardReason);
+                command = _arguments;
+                Rejection = _discardReason;
                 _returnedBytes += IsDiscarding ? 0 : _currentBytes;
-                (_arguments, _argumentCount, _parsedCount, _currentBytes, _discardReason) = ([], 0, 0, 0, null);
+                _arguments = [];
+                _argumentCount = 0;
+                _parsedCount = 0;
+                _currentBytes = 0;
+                _discardReason = null;
                 return ParseStatus.Command;
             }
         }
@@ -165,7 +171,8 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     private int TryParseFast(ReadOnlySpan<byte> input, out byte[][] command)
     {
         command = [];
-        var (position, bytes) = (0, 0L);
+        var position = 0;
+        var bytes = 0L;
         var count = ReadLength(input, '*', ref position);
         if (count is < 1 or > MaxFastPathArguments)
             return 0;
@@ -194,7 +201,8 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
         var line = input[position..];
         if (line.Length < 4 || line[0] != marker || line[1] == '0')
             return -1;
-        var (length, end) = (0, 1);
+        var length = 0;
+        var end = 1;
         for (; end <= 5 && end < line.Length && char.IsAsciiDigit((char)line[end]); end++)
             length = 10 * length + line[end] - '0';
         position += end + 2;

@@ -178,7 +178,8 @@ internal static class ClientCommand
         }
         if (call.Count % 2 != 0)
             return Fail(RespErrors.Syntax);
-        var (filters, skipSelf) = (new List<Func<IClientContext, bool>>(), true);
+        var filters = new List<Func<IClientContext, bool>>();
+        var skipSelf = true;
         for (var i = 2; i < call.Count; i += 2)
         {
             var text = call.Text(i + 1);

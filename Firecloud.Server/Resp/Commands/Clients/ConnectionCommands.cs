@@ -81,12 +81,14 @@ internal static class ConnectionCommands
 
     private static async Task<ResponseWriter> HelloAsync(CommandCall call)
     {
-        var (session, version) = (call.Session, (long)call.Session.Protocol);
+        var session = call.Session;
+        var version = (long)call.Session.Protocol;
         if (call.Count > 1 && !call.TryGetInteger(1, out version))
             return Fail("ERR Protocol version is not an integer or out of range");
         if (version is < 2 or > 3)
             return Fail("NOPROTO unsupported protocol version");
-        var (name, user) = (default(string), session.User);
+        string? name = null;
+        var user = session.User;
         for (var i = 2; i < call.Count; i++)
         {
             if (call.Is(i, "AUTH") && i + 2 < call.Count)
@@ -120,7 +122,8 @@ internal static class ConnectionCommands
             return Fail(limitError);
         if (version == 2)
             call.Client.Notifications.Reset(); // A RESP2 client would mistake push messages for responses.
-        (session.Protocol, session.Name) = ((int)version, name ?? session.Name);
+        session.Protocol = (int)version;
+        session.Name = name ?? session.Name;
         return writer => WriteHello(writer, session);
     }
 
@@ -162,7 +165,8 @@ internal static class ConnectionCommands
 
     private static async Task<LoginResult> LogInAsync(CommandCall call, string name, byte[] password)
     {
-        var (server, session) = (call.Server, call.Session);
+        var server = call.Server;
+        var session = call.Session;
         if (!server.Users.HasUsers)
         {
             // As in Redis, the default user accepts any password if no users are configured. Such a login grants only the rights
@@ -221,7 +225,10 @@ internal static class ConnectionCommands
     private static ResponseWriter Reset(CommandCall call)
     {
         var session = call.Session;
-        (session.Protocol, session.Name, session.WantsReplies, session.RepliesToSkip) = (2, "", true, 0);
+        session.Protocol = 2;
+        session.Name = "";
+        session.WantsReplies = true;
+        session.RepliesToSkip = 0;
         session.Database = 0;
         TransactionCommands.Discard(call);
         call.Client.Notifications.Reset();

@@ -37,7 +37,9 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
 
     private async Task<ResponseWriter> CountSubscribersAsync()
     {
-        var (counts, indexes, bytes) = (new long[call.Count], new List<int>(), 0);
+        var counts = new long[call.Count];
+        var indexes = new List<int>();
+        var bytes = 0;
         for (var i = 2; i < call.Count; i++)
         {
             var isValid = ChannelNames.ValidateLength(call[i], call.Server.Node.Limits.MaxKeyBytes) is null;
@@ -54,7 +56,8 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
             };
             foreach (var (index, count) in (await QueryAsync(query)).SelectMany(page => indexes.Zip(page.Counts)))
                 counts[index] += count;
-            (indexes, bytes) = ([], 0);
+            indexes = [];
+            bytes = 0;
         }
         return writer =>
         {
@@ -70,7 +73,8 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     // A user with key prefixes sees only its own patterns, because it could otherwise test which patterns others use.
     private async Task<ResponseWriter> CountPatternsAsync()
     {
-        var (user, count) = (call.Session.User!, 0L);
+        var user = call.Session.User!;
+        var count = 0L;
         var kind = user.Prefixes.Count == 0 ? SubscriptionQueryKind.Patterns : SubscriptionQueryKind.PatternsOfUser;
         await ForEachNameAsync(new SubscriptionQuery(0, kind) { User = user.Name }, _ => count++);
         return writer => writer.Integer(count);
@@ -80,7 +84,9 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     {
         if (Glob.Validate(pattern) is { } error)
             return Fail(error);
-        var (names, bytes, prefix) = (new List<byte[]>(), 0L, Glob.GetLiteralPrefix(pattern));
+        var names = new List<byte[]>();
+        var bytes = 0L;
+        var prefix = Glob.GetLiteralPrefix(pattern);
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         var interval = KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, MaxPrefixBytes)]);
         await ForEachNameAsync(new SubscriptionQuery(0, SubscriptionQueryKind.Channels) { Interval = interval }, name =>

@@ -75,7 +75,8 @@ internal static class PushCommands
 
     private static async Task<ResponseWriter> SubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Client.Notifications, new List<int>());
+        var pushes = call.Client.Notifications;
+        var counts = new List<int>();
         byte[][] channels = [.. call.Arguments.Skip(1)];
         if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
             return Fail(invalid);
@@ -97,7 +98,8 @@ internal static class PushCommands
 
     private static string? ValidateSubscription(CommandCall call, byte[] channel, bool isPattern)
     {
-        var (user, maxKeyBytes) = (call.Session.User!, call.Server.Node.Limits.MaxKeyBytes);
+        var user = call.Session.User!;
+        var maxKeyBytes = call.Server.Node.Limits.MaxKeyBytes;
         if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
             return error;
         if (GetKeyPrefix(channel, isPattern) is { } prefix)
@@ -110,7 +112,8 @@ internal static class PushCommands
 
     private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Client.Notifications, new List<int>());
+        var pushes = call.Client.Notifications;
+        var counts = new List<int>();
         byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
         await call.RunStepsAsync(channels, canRefuse: false, channel =>
         {
@@ -156,7 +159,8 @@ internal static class PushCommands
     /// </summary>
     public static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
-        var (watches, pushes) = (call.Server.Watches, call.Client.Notifications);
+        var watches = call.Server.Watches;
+        var pushes = call.Client.Notifications;
         var error = requiredPrefixes.Count == 0 ? null : await watches.SubscribeAsync(pushes, requiredPrefixes);
         if (error is null)
             change();

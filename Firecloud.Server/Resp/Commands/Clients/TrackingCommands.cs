@@ -12,7 +12,9 @@ internal static class TrackingCommands
     /// <summary>Handles CLIENT TRACKING, which enables or disables invalidation messages.</summary>
     public static async Task<ResponseWriter> TrackAsync(CommandCall call)
     {
-        var (prefixes, modes, isNoLoop) = (new List<byte[]>(), new HashSet<TrackingMode>(), false);
+        var prefixes = new List<byte[]>();
+        var modes = new HashSet<TrackingMode>();
+        var isNoLoop = false;
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "BCAST"))

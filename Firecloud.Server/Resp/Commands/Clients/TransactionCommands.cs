@@ -121,7 +121,8 @@ internal static class TransactionCommands
     private static async Task PlanExecAsync(CommandCall call)
     {
         var session = call.Session;
-        var (transaction, watched) = (session.Transaction, session.Watched);
+        var transaction = session.Transaction;
+        var watched = session.Watched;
         if (transaction is null)
         {
             call.Response = Fail("ERR EXEC without MULTI");

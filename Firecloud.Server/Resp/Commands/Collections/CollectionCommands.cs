@@ -175,7 +175,8 @@ internal static class CollectionCommands
                 (writer, found) =>
                 {
                     // Repeated fields can make the response much larger than the hash.
-                    var (bytes, maxBytes) = (found.Sum(member => member?.Value.Count ?? 0L), call.Server.Settings.MaxOutputBytes);
+                    var bytes = found.Sum(member => member?.Value.Count ?? 0L);
+                    var maxBytes = call.Server.Settings.MaxOutputBytes;
                     if (bytes <= maxBytes)
                         writer.StreamArray(found.Length, i => respond(writer, found[i]));
                     else
@@ -192,7 +193,9 @@ internal static class CollectionCommands
     /// <summary>Handles HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.</summary>
     public static ResponseWriter Sample(CommandCall call)
     {
-        var (count, type, maxBytes) = (1L, call.Spec.RequiredKind!.Value, call.Server.Node.Limits.MaxValueBytes);
+        var count = 1L;
+        var type = call.Spec.RequiredKind!.Value;
+        var maxBytes = call.Server.Node.Limits.MaxValueBytes;
         var shown = call.Count == 4 && call.Is(3, type == ValueKind.Hash ? "WITHVALUES" : "WITHSCORES") ? type : ValueKind.Set;
         if (call.Count > 3 && shown == ValueKind.Set)
             return Fail(RespErrors.Syntax);
@@ -247,7 +250,10 @@ internal static class CollectionCommands
         if (cursor == 0 && !isSigned && call[2].Length > 0)
             return Fail("ERR invalid cursor");
         var kind = call.Spec.RequiredKind!.Value;
-        var (pattern, includeValues, count, next) = (default(byte[]), kind != ValueKind.Set, DefaultScanCount, 0UL);
+        byte[]? pattern = null;
+        var includeValues = kind != ValueKind.Set;
+        var count = DefaultScanCount;
+        var next = 0UL;
         for (var i = 3; i < call.Count; i++)
         {
             if (kind == ValueKind.Hash && call.Is(i, "NOVALUES"))

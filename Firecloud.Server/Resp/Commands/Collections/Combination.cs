@@ -90,7 +90,9 @@ internal sealed class Combination(SetOperator op, int inputCount)
         CheckSize(inputs.MaxBy(input => input.Count)!, total, CollectionCommands.MaxSortedElements, "members");
         var candidates = first.Read(set => set.Select(new CollectionQuery().Take(0, count)));
         var names = Array.Exists(inputs, IsSearched) ? Array.ConvertAll(candidates, member => member.Name.ToArray()) : [];
-        var (members, bytes, lacksPages) = (new Dictionary<Input, CollectionMember[]> { [first] = candidates }, 0L, false);
+        var members = new Dictionary<Input, CollectionMember[]> { [first] = candidates };
+        var bytes = 0L;
+        var lacksPages = false;
         foreach (var input in inputs)
         {
             try
@@ -118,13 +120,15 @@ internal sealed class Combination(SetOperator op, int inputCount)
 
     private CollectionMember[] Merge(CollectionMember[][] inputs, int[] turns)
     {
-        var (positions, result) = (new int[inputCount], new List<CollectionMember>());
+        var positions = new int[inputCount];
+        var result = new List<CollectionMember>();
         var heads = new PriorityQueue<int, (CollectionMember Member, int Turn)>(ByNameAndTurn);
         for (var turn = 0; turn < inputCount; turn++)
             Advance(turn);
         while (heads.TryDequeue(out var firstTurn, out var first))
         {
-            var (score, count) = (ZeroIfNaN(Weights[turns[firstTurn]] * first.Member.Score), 1);
+            var score = ZeroIfNaN(Weights[turns[firstTurn]] * first.Member.Score);
+            var count = 1;
             Advance(firstTurn);
             for (
                 ;

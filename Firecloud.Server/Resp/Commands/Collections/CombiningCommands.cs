@@ -40,7 +40,8 @@ internal static class CombiningCommands
 
     private static CommandSpec Define(string name, int arity, string since, string syntax, SetOperator op, Output output)
     {
-        var (stores, isSorted) = (output == Output.Stored, name[0] == 'Z');
+        var stores = output == Output.Stored;
+        var isSorted = name[0] == 'Z';
         var members = op switch
         {
             SetOperator.Union => "the members that any of the keys contains",
@@ -142,7 +143,8 @@ internal static class CombiningCommands
         var position = call.Spec.Keys.CountAt;
         if (position == 0)
             return null;
-        var (isInteger, isSet) = (call.TryGetInteger(position, out var count), call.Spec.RequiredKind == ValueKind.Set);
+        var isInteger = call.TryGetInteger(position, out var count);
+        var isSet = call.Spec.RequiredKind == ValueKind.Set;
         return count >= call.Count - position
                 ? (isSet ? "ERR Number of keys can't be greater than number of args" : RespErrors.Syntax)
             : count > 0 ? null
@@ -160,11 +162,10 @@ internal static class CombiningCommands
         out long limit
     )
     {
-        (withScores, limit) = (false, 0);
-        var (weights, combinesScores) = (
-            combination.Weights,
-            output != Output.Count && combination.Operator != SetOperator.Difference
-        );
+        withScores = false;
+        limit = 0;
+        var weights = combination.Weights;
+        var combinesScores = output != Output.Count && combination.Operator != SetOperator.Difference;
         for (var i = first; i < call.Count; i++)
         {
             if (combinesScores && call.Is(i, "WEIGHTS") && i + weights.Length < call.Count)

@@ -241,10 +241,13 @@ internal static class ListCommands
 
     private static ResponseWriter FindPositions(CommandCall call)
     {
-        var (rank, count, maxLength) = (1L, default(long?), 0L);
+        var rank = 1L;
+        long? count = null;
+        var maxLength = 0L;
         for (var i = 3; i < call.Count; i += 2)
         {
-            var (isRank, isCount) = (call.Is(i, "RANK"), call.Is(i, "COUNT"));
+            var isRank = call.Is(i, "RANK");
+            var isCount = call.Is(i, "COUNT");
             if (i + 1 == call.Count || !(isRank || isCount || call.Is(i, "MAXLEN")))
                 return Fail(RespErrors.Syntax);
             var isInteger = call.TryGetInteger(i + 1, out var number);

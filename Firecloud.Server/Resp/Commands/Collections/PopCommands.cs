@@ -29,10 +29,12 @@ internal static class PopCommands
     /// <summary>Handles LMPOP, ZMPOP and their blocking forms, which take the same arguments from numkeys onward.</summary>
     public static ResponseWriter PopFirst(CommandCall call)
     {
-        var (start, isList) = (call.Spec.Keys.CountAt + 1, call.Spec.RequiredKind == ValueKind.List);
+        var start = call.Spec.Keys.CountAt + 1;
+        var isList = call.Spec.RequiredKind == ValueKind.List;
         if (!call.TryGetInteger(start - 1, out var keyCount) || keyCount < 1)
             return Fail(NoKeys);
-        var (end, count) = (start + (int)Math.Min(keyCount, call.Count), 1L);
+        var end = start + (int)Math.Min(keyCount, call.Count);
+        var count = 1L;
         if (end >= call.Count || ParseChoice(call, end, isList ? "LEFT" : "MIN", isList ? "RIGHT" : "MAX") is not { } fromEnd)
             return Fail(RespErrors.Syntax);
         var hasCount = end + 2 < call.Count && call.Is(end + 1, "COUNT");
@@ -103,7 +105,9 @@ internal static class PopCommands
 
     private static ResponseWriter Pop(CommandCall call, CollectionOrder order)
     {
-        var (count, hasCount, type) = (1L, call.Count == 3, call.Spec.RequiredKind!.Value);
+        var count = 1L;
+        var hasCount = call.Count == 3;
+        var type = call.Spec.RequiredKind!.Value;
         if (call.Count > 3)
             return Fail(type == ValueKind.List ? RespErrors.WrongArity(call.Spec.LowerName) : RespErrors.Syntax);
         if (hasCount && (!call.TryGetInteger(2, out count) || count < 0))
@@ -132,7 +136,8 @@ internal static class PopCommands
     )
     {
         var all = new CollectionQuery { Order = order, Seed = Random.Shared.NextInt64() };
-        var (query, type) = (all.Take(0, count), call.Spec.RequiredKind!.Value);
+        var query = all.Take(0, count);
+        var type = call.Spec.RequiredKind!.Value;
         if (type != ValueKind.List)
             return (CollectionEdit.Remove(type, query) with { ReturnsOld = true }, pop =>
                 all.Select(pop.Applied ? pop.Result.Value : null)

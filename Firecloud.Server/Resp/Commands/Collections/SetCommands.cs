@@ -88,11 +88,15 @@ internal static class SetCommands
     // Handles SMOVE. If either write is refused, both are rolled back, so the member is never lost.
     private static ResponseWriter Move(CommandCall call)
     {
-        var (exists, isFound) = (false, false);
+        var exists = false;
+        var isFound = false;
         var find = CollectionOperation.Read(ValueKind.Set, set =>
-            (exists, isFound) = (set.Count > 0, set.Find(call[3]) is not null)
-        );
-        var (source, destination) = (call.Submit(call[1], find), call.Submit(call[2], Operation.Get));
+        {
+            exists = set.Count > 0;
+            isFound = set.Find(call[3]) is not null;
+        });
+        var source = call.Submit(call[1], find);
+        var destination = call.Submit(call[2], Operation.Get);
         call.SubmitDependent(call[2], () => Moves() ? CollectionEdit.Add([call[3]]) : null);
         call.SubmitDependent(call[1], () => Moves() ? CollectionEdit.Remove(ValueKind.Set, [call[3]]) : null);
         return writer =>

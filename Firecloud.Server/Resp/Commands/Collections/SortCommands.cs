@@ -64,8 +64,13 @@ internal static class SortCommands
 
     private static ResponseWriter Plan(CommandCall call)
     {
-        var (offset, count, destination) = (0L, -1L, default(byte[]));
-        var (isDescending, isAlpha, keepsOrder, hasGet) = (false, false, false, false);
+        var offset = 0L;
+        var count = -1L;
+        byte[]? destination = null;
+        var isDescending = false;
+        var isAlpha = false;
+        var keepsOrder = false;
+        var hasGet = false;
         foreach (var (i, valueCount) in GetOptions(call.Arguments))
         {
             if (ParseChoice(call, i, "ASC", "DESC") is { } choice)

@@ -114,7 +114,10 @@ internal static class SortedSetRangeCommands
     // direction.
     private static ResponseWriter Range(CommandCall call, By? by, bool? isReversed, bool stores = false)
     {
-        var (start, withScores, offset, count) = (stores ? 3 : 2, false, 0L, -1L);
+        var start = stores ? 3 : 2;
+        var withScores = false;
+        var offset = 0L;
+        var count = -1L;
         for (var i = start + 2; i < call.Count; i++)
         {
             if (!stores && call.Is(i, "WITHSCORES"))

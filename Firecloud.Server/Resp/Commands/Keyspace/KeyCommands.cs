@@ -254,7 +254,8 @@ internal static class KeyCommands
 
     private static ArraySegment<CollectionMember> ReadTree(CommandCall call, TreeCollection tree)
     {
-        var (bytes, maxBytes) = (tree.Root!.Bytes, call.Server.Node.Limits.MaxTreeWriteBytes);
+        var bytes = tree.Root!.Bytes;
+        var maxBytes = call.Server.Node.Limits.MaxTreeWriteBytes;
         return bytes <= maxBytes
             ? CollectionCommands.SelectAll(tree)
             : throw new CollectionRefusedException(

@@ -130,7 +130,8 @@ internal static class RangeCommands
     {
         if (Glob.Validate(call[1]) is { } invalid)
             return Fail(invalid);
-        var (found, bytes) = (new List<Key>(), 0L);
+        var found = new List<Key>();
+        var bytes = 0L;
         await foreach (var page in ranges.ReadPagesAsync(GetInterval(call, Glob.GetLiteralPrefix(call[1])), UserRanges.NoLimit))
         {
             foreach (var key in await MatchAsync(call, call[1], [.. page.Entries.Select(e => e.Key)], bytes))
@@ -149,7 +150,8 @@ internal static class RangeCommands
         var options = ParseOptions(call, 1, ["PREFIX", "START", "END", "LIMIT", "CURSOR"], ["REV", "WITHVALUES", "COUNT"]);
         if (options is null || (options.ContainsKey("WITHVALUES") && options.ContainsKey("COUNT")))
             return FailWithUsage(call);
-        var (query, withValues) = (CreateQuery(options), options.ContainsKey("WITHVALUES"));
+        var query = CreateQuery(options);
+        var withValues = options.ContainsKey("WITHVALUES");
         if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)
             return Fail($"ERR {call.Spec.Name}: {invalid}");
         if (options.ContainsKey("COUNT"))
@@ -157,7 +159,9 @@ internal static class RangeCommands
             var (count, uncounted) = await ranges.CountAsync(interval, limit, query.IsReverse);
             return WithCursor(query.FormatCursor(uncounted), writer => writer.Integer(count));
         }
-        var (entries, bytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
+        var entries = new List<RangeEntry>();
+        var bytes = 0L;
+        KeyInterval? remaining = null;
         await foreach (var page in ranges.ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);

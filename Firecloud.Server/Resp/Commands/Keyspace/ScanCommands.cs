@@ -63,7 +63,9 @@ internal static class ScanCommands
     {
         if (!Utf8Parser.TryParse(call[1], out ulong cursor, out var used) || used != call[1].Length)
             return Fail("ERR invalid cursor");
-        var (pattern, count, type) = (default(byte[]), (long)DefaultCount, default(string));
+        byte[]? pattern = null;
+        var count = (long)DefaultCount;
+        string? type = null;
         for (var i = 2; i < call.Count; i += 2)
         {
             if (i + 1 == call.Count)
@@ -103,7 +105,8 @@ internal static class ScanCommands
 
     private static async Task<KeyPage> ReadPageAsync(CommandCall call, UserRanges ranges, long cursor, ScanOptions options)
     {
-        var (user, prefix) = (ranges.User, Glob.GetLiteralPrefix(options.Pattern));
+        var user = ranges.User;
+        var prefix = Glob.GetLiteralPrefix(options.Pattern);
         var interval = RangeCommands.GetInterval(call, prefix);
         if (cursor == 0 && (prefix.Length > 0 || user.Prefixes.Count > 0))
             return await ReadInKeyOrderAsync(call, ranges, interval, options);
@@ -206,7 +209,8 @@ internal static class ScanCommands
     private static byte[] GetRandomPosition(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, int maxKeyBytes)
     {
         var common = first.CommonPrefixLength(last);
-        var (low, high) = (ToNumber(first[common..]), ToNumber(last[common..]));
+        var low = ToNumber(first[common..]);
+        var high = ToNumber(last[common..]);
         byte[] position = [.. first[..common], 0, 0, 0, 0];
         var number = low + (long)(Random.Shared.NextDouble() * (high - low));
         BinaryPrimitives.WriteUInt32BigEndian(position.AsSpan(common), (uint)number);

@@ -19,7 +19,8 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
     /// <returns>True if the option and its argument are valid.</returns>
     public static bool TryParse(CommandCall call, int index, out ValueComparison comparison, out string error)
     {
-        (comparison, error) = (default, RespErrors.Syntax);
+        comparison = default;
+        error = RespErrors.Syntax;
         if (ParseCondition(call[index]) is not { } condition || index + 1 >= call.Count)
             return false;
         var expected = call[index + 1];
@@ -31,7 +32,8 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
                 return false;
             expected = digest;
         }
-        (comparison, error) = (new ValueComparison(condition, expected), "");
+        comparison = new ValueComparison(condition, expected);
+        error = "";
         return true;
     }
 

@@ -114,16 +114,19 @@ internal static class RespInfo
     // During an outage, fall back to the local replica's counts, or to an empty section if the cluster has several cells.
     private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
     {
-        var (node, isNamed) = (call.Server.Node, call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace")));
+        var node = call.Server.Node;
+        var isNamed = call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace"));
         var hasCells = node.Configuration.Placement.HasOtherCells;
-        var (keys, expiring) = hasCells ? (0, 0) : (node.Counters.UserKeys, node.Counters.ExpiringUserKeys);
+        var keys = hasCells ? 0 : node.Counters.UserKeys;
+        var expiring = hasCells ? 0 : node.Counters.ExpiringUserKeys;
         try
         {
             var ranges = call.CreateRanges(call.Server.Stopping);
             if (hasCells || isNamed)
             {
                 var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
-                (keys, expiring) = (totals.Keys, totals.Expiring);
+                keys = totals.Keys;
+                expiring = totals.Expiring;
             }
         }
         catch (RangeRefusedException)

@@ -73,13 +73,16 @@ internal static class BitCommands
 
     private static ResponseWriter Combine(CommandCall call)
     {
-        var (isAnd, isXor, isNot) = (call.Is(1, "AND"), call.Is(1, "XOR"), call.Is(1, "NOT"));
+        var isAnd = call.Is(1, "AND");
+        var isXor = call.Is(1, "XOR");
+        var isNot = call.Is(1, "NOT");
         if (!(isAnd || isXor || isNot || call.Is(1, "OR")))
             return Fail($"{RespErrors.Syntax}. Use BITOP {call.Spec.Syntax}.");
         if (isNot && call.Count > 4)
             return Fail("ERR BITOP NOT must be called with a single source key.");
         var gets = Array.ConvertAll(call.Arguments[3..], key => call.Submit(key, Operation.Get));
-        var (error, length) = (default(string), 0);
+        string? error = null;
+        var length = 0;
         call.SubmitDependent(call[2], () =>
         {
             length = gets.Max(get => get.Result.Value?.Length ?? 0);
@@ -165,7 +168,8 @@ internal static class BitCommands
             return Fail(RespErrors.NotAnInteger);
         if (bit is not (0 or 1))
             return Fail("ERR The bit argument must be 1 or 0.");
-        var (start, end) = (0L, -1L);
+        var start = 0L;
+        var end = -1L;
         if ((call.Count > 3 && !call.TryGetInteger(3, out start)) || (call.Count > 4 && !call.TryGetInteger(4, out end)))
             return Fail(RespErrors.NotAnInteger);
         if (!TryParseUnit(call, 5, out var unitsPerByte))
@@ -180,7 +184,8 @@ internal static class BitCommands
                 .GetOffsetAndLength(value.Length * unitsPerByte);
             if (length == 0)
                 return -1;
-            var (first, last) = (from * (8L / unitsPerByte), (from + length) * (8L / unitsPerByte));
+            var first = from * (8L / unitsPerByte);
+            var last = (from + length) * (8L / unitsPerByte);
             var found = FindFirstBit(value, bit == 1, first, last);
             return found >= 0 || bit == 1 || call.Count > 4 ? found : last;
         });

@@ -54,7 +54,8 @@ internal static class BitFieldCommands
             return Fail("ERR BITFIELD_RO only supports the GET subcommand");
         if (writtenBytes > call.Server.Node.Limits.MaxValueBytes)
             return Fail(ValueTooLong(call));
-        var (get, results) = (call.Submit(call[1], Operation.Get), default(List<long?>));
+        var get = call.Submit(call[1], Operation.Get);
+        List<long?>? results = null;
         if (writtenBytes is { } minBytes)
         {
             call.SubmitDependent(call[1], () =>
@@ -108,7 +109,9 @@ internal static class BitFieldCommands
                     return "ERR Invalid OVERFLOW type specified";
                 continue;
             }
-            var (isSigned, isIndex, number) = (call[i + 1] is [(byte)'i', ..], call[i + 2] is [(byte)'#', ..], 0L);
+            var isSigned = call[i + 1] is [(byte)'i', ..];
+            var isIndex = call[i + 2] is [(byte)'#', ..];
+            var number = 0L;
             if (
                 call[i + 1].AsSpan() is not [(byte)'i' or (byte)'u', .. var digits]
                 || !RespNumber.TryParse(digits, out var width)
@@ -137,7 +140,8 @@ internal static class BitFieldCommands
     {
         public long? Apply(byte[] value)
         {
-            var (mask, min) = ((Int128.One << Width) - 1, IsSigned ? -(Int128.One << (Width - 1)) : 0);
+            var mask = (Int128.One << Width) - 1;
+            var min = IsSigned ? -(Int128.One << (Width - 1)) : 0;
             var bits = Int128.Zero;
             for (var bit = Offset; bit < Offset + Width; bit++)
                 bits = (bits << 1) | (bit / 8 < value.Length && BitCommands.IsSet(value, bit) ? 1 : 0);
@@ -152,7 +156,8 @@ internal static class BitFieldCommands
             var after = Overflow == Overflow.Wrap ? Wrap(exact) : (long)Int128.Clamp(exact, min, min + mask);
             if (Overflow == Overflow.Fail && after != exact)
                 return null;
-            for (var (bit, changed) = (Offset + Width - 1, before ^ after); bit >= Offset; bit--, changed >>= 1)
+            var changed = before ^ after;
+            for (var bit = Offset + Width - 1; bit >= Offset; bit--, changed >>= 1)
                 value[bit / 8] ^= (byte)((changed & 1) << (int)(7 - (bit % 8)));
             return Increments ? after : before;
 

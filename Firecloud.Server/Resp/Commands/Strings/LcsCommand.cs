@@ -34,7 +34,10 @@ internal static class LcsCommand
 
     private static ResponseWriter Plan(CommandCall call)
     {
-        var (wantsLength, wantsIndexes, includeMatchLengths, minMatchLength) = (false, false, false, 0L);
+        var wantsLength = false;
+        var wantsIndexes = false;
+        var includeMatchLengths = false;
+        var minMatchLength = 0L;
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "LEN"))
@@ -50,7 +53,8 @@ internal static class LcsCommand
         }
         if (wantsLength && wantsIndexes)
             return Fail("ERR If you want both the length and indexes, please just use IDX.");
-        var (first, second) = (call.Submit(call[1], Operation.Get), call.Submit(call[2], Operation.Get));
+        var first = call.Submit(call[1], Operation.Get);
+        var second = call.Submit(call[2], Operation.Get);
         return writer =>
         {
             if ((first.Failure ?? second.Failure) is { } error)
@@ -63,7 +67,8 @@ internal static class LcsCommand
                 writer.Error("ERR The specified keys must contain string values");
                 return;
             }
-            var (a, b) = (first.Result.Value ?? [], second.Result.Value ?? []);
+            var a = first.Result.Value ?? [];
+            var b = second.Result.Value ?? [];
             if ((long)a.Length * b.Length > MaxCells)
             {
                 writer.Error(
@@ -72,7 +77,8 @@ internal static class LcsCommand
                 return;
             }
             var lengths = ComputeLengthTable(a, b);
-            var (matches, length) = (FindMatches(a, b, lengths), lengths[a.Length, b.Length]);
+            var matches = FindMatches(a, b, lengths);
+            var length = lengths[a.Length, b.Length];
             if (wantsIndexes)
                 Write(writer, matches.Where(p => p.Length >= minMatchLength).ToList(), length, includeMatchLengths);
             else if (wantsLength)
@@ -125,11 +131,16 @@ internal static class LcsCommand
     private static List<(int A, int B, int Length)> FindMatches(byte[] a, byte[] b, int[,] lengths)
     {
         var matches = new List<(int A, int B, int Length)>();
-        for (var (i, j) = (a.Length, b.Length); i > 0 && j > 0; )
+        var i = a.Length;
+        var j = b.Length;
+        while (i > 0 && j > 0)
         {
             var length = 0;
             for (; i > 0 && j > 0 && a[i - 1] == b[j - 1]; length++)
-                (i, j) = (i - 1, j - 1);
+            {
+                i--;
+                j--;
+            }
             if (length > 0)
                 matches.Add((i, j, length));
             else if (lengths[i - 1, j] > lengths[i, j - 1])

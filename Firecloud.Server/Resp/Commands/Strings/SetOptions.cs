@@ -119,7 +119,8 @@ internal sealed class SetOptions
             || (_format is { } other && other != format)
         )
             return false;
-        (_format, _timeIndex) = (format, ++index);
+        _format = format;
+        _timeIndex = ++index;
         return true;
     }
 
