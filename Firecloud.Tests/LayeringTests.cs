@@ -56,6 +56,7 @@ public sealed partial class LayeringTests
 
     // If every dependency points to a folder that is listed later, the folders cannot form a cycle.
     [Theory, MemberData(nameof(Projects))]
+    [Trait("Category", "Extended")]
     public void Source_folders_depend_only_on_folders_in_lower_layers(string name)
     {
         var folders = ProductProject.Get(name).SourceFiles.Select(GetFolder).ToHashSet();
@@ -156,7 +157,7 @@ public sealed partial class LayeringTests
                 folders[$"{declared}.{type.Groups["name"].Value}"] = GetFolder(file);
         }
         var dependencies =
-            from type in new ArchLoader().LoadAssembly(project.LoadAssembly()).Build().Types
+            from type in new ArchLoader().WithoutArchitectureCache().LoadAssembly(project.LoadAssembly()).Build().Types
             let source = FindFolder(type.FullName)
             from used in type.Dependencies.Select(d => d.Target)
             // Skip generic parameters, because they produce false dependencies. ArchUnitNET treats every "T[]" as belonging to

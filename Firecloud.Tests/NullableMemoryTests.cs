@@ -12,7 +12,7 @@ public sealed class NullableMemoryTests
 {
     private static readonly string[] MemoryTypes = ["Memory`1", "ReadOnlyMemory`1", "ArraySegment`1"];
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Compiled_code_never_implicitly_converts_a_null_array_to_an_empty_Memory_struct()
     {
         var files = Directory.GetFiles(

@@ -15,7 +15,7 @@ usage: scripts/sim.sh --seed N [--log]            replay one run (--log prints e
        scripts/sim.sh --scale CELLS               grow a cluster to CELLS cells, and print its balance and messages per operation
        scripts/sim.sh --model-check [SCOPE …]         model-check all schedules of small scopes (see --model-check --help)
 All forms except --update, --traces and --scale accept --mutant NAME, which runs a mutant that disables one protocol rule.
---seed, --runs and --minutes accept --swarm NAME, which selects one kind of run configuration.
+--seed, --runs and --minutes accept --swarm NAME, which selects one kind of run configuration (default: all in turn).
 TEXT
 }
 

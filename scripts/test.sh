@@ -95,7 +95,6 @@ podman-compose podman podman-compose netavark aardvark-dns
 runc runc
 docker-registry docker-registry
 script bsdutils
-setsid util-linux
 unshare util-linux
 mount mount
 tar tar
@@ -175,7 +174,7 @@ show_progress() {
                 line="${line%%[( ]*}"
                 print_line "    $(elapsed) $count tests done, now in ${line%.*}"
                 ;;
-            *"[Long Running Test]"* | *"Failure"*) print_line "$line" ;;
+            *"[Long Running Test]"* | *"Cleanup Failure"*) print_line "$line" ;;
             "" | "  Skipped "* | "[xUnit.net "* | "Test run for "* | "A total of "* | "Results File: "* | *"All tests finished"*) ;;
             *) print_line "$line" ;;
         esac
@@ -215,8 +214,8 @@ count_results() {
     fi
 }
 
-# show_progress reads the English output.
-export DOTNET_CLI_UI_LANGUAGE=en
+# show_progress reads the English output, which must not include the logs of the in-process nodes.
+export DOTNET_CLI_UI_LANGUAGE=en VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING=1
 
 require_sdk
 if [[ -n "$install" ]]; then install_packages; fi &

@@ -4,6 +4,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Bench;
 
 /// <summary>Tests the network that delays the packets between the members of a benchmarked store.</summary>
+[Trait("Category", "Extended")]
 public sealed class DelayedNetworkTests
 {
     [ConditionalFact(Needs.NetworkNamespaces, Needs.TunDevice)]

@@ -11,6 +11,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Containers;
 
 /// <summary>Builds the container image on a base image from a local registry, and runs it with deploy/compose.yaml.</summary>
+[Trait("Category", "Extended")]
 public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private static readonly string ScriptDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");

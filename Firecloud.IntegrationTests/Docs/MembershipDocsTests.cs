@@ -9,6 +9,7 @@ namespace Firecloud.IntegrationTests.Docs;
 /// <summary>
 /// Runs the membership commands from docs/operations/deployment.md against a test cluster. Only the node addresses are changed.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
     private const string Program = "firecloud ";

@@ -6,6 +6,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>Runs the setup commands from docs/operations/deployment.md on four simulated machines.</summary>
+[Trait("Category", "Extended")]
 public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;

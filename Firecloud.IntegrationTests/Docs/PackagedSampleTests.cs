@@ -68,6 +68,7 @@ public sealed class PackedSamples : IAsyncLifetime
         DotnetSdk.RunAsync(Dotnet(directory, arguments));
 }
 
+[Trait("Category", "Extended")]
 public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamples samples)
     : IClassFixture<SharedCluster>,
         IClassFixture<PackedSamples>

@@ -7,6 +7,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Doctor;
 
 /// <summary>Checks that the health tools examine all members, regardless of which node the user specifies.</summary>
+[Trait("Category", "Extended")]
 public sealed class ClusterHealthTests
 {
     [Fact]

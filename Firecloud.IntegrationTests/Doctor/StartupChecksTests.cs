@@ -11,6 +11,7 @@ namespace Firecloud.IntegrationTests.Doctor;
 /// Checks that <c>doctor --config</c> reports the problems that prevent a node from starting, and that the command modifies
 /// nothing.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class StartupChecksTests : IDisposable
 {
     private readonly WorkDirectory _work = new();

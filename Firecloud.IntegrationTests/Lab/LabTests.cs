@@ -13,6 +13,7 @@ namespace Firecloud.IntegrationTests.Lab;
 /// kill and a restart.
 /// </summary>
 [Collection("Exclusive")]
+[Trait("Category", "Extended")]
 public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
 
 /// <summary>Runs four fault-injection scenarios for their full duration.</summary>

@@ -9,6 +9,7 @@ using PipeTarget = CliWrap.PipeTarget;
 namespace Firecloud.IntegrationTests.Native;
 
 /// <summary>Builds lib739kv.so with make and calls the library from C and Python against a cluster of four processes.</summary>
+[Trait("Category", "Extended")]
 public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
 {
     private static readonly string LibraryDirectory = Path.Combine(Command.Root, "integrations", "lib739kv");

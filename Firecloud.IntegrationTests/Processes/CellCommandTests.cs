@@ -11,6 +11,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Runs the operator's tools against a cluster of two cells.</summary>
+[Trait("Category", "Extended")]
 public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private InProcessCluster _cluster = null!;

@@ -21,6 +21,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Checks the outcomes reported by commands that change the cluster. A command must report "done" only if the change completed,
 /// and "refused" only if nothing changed. Otherwise, it must report an unknown outcome.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class ChangeOutcomeTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);

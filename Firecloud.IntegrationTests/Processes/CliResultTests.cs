@@ -10,6 +10,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Checks that the output and exit code of a CLI command reflect its outcome. The tests also cover binary data and failures to
 /// write the output.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]

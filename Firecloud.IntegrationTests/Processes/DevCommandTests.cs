@@ -13,6 +13,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>
 /// Runs <c>firecloud dev</c> without the Linux-specific code paths. These tests must also pass on macOS and Windows.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class DevCommandTests
 {
     // The offset keeps the ports below those that FreePorts allocates.

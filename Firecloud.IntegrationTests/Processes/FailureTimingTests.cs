@@ -11,6 +11,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// quorum.
 /// </summary>
 [Collection("Exclusive")]
+[Trait("Category", "Extended")]
 public sealed class FailureTimingTests
 {
     [Fact]

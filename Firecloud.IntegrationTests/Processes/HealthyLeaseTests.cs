@@ -13,6 +13,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Checks that clients keep their leases and locks while other clients put a healthy cluster under load.</summary>
 [Collection(nameof(SharedDiskCluster))]
+[Trait("Category", "Extended")]
 public sealed class HealthyLeaseTests(SharedDiskCluster shared)
 {
     private const int Holders = 8;

@@ -5,6 +5,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Checks that every successful increment is applied exactly once, even when nodes are killed.</summary>
 [Collection(nameof(SharedDiskCluster))]
+[Trait("Category", "Extended")]
 public sealed class IncrementFailoverTests(SharedDiskCluster shared)
 {
     private const int Clients = 16;

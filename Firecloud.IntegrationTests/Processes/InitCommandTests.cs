@@ -10,6 +10,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Tests the <c>firecloud init</c> command and shell completion.</summary>
+[Trait("Category", "Extended")]
 public sealed class InitCommandTests : IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-").FullName;

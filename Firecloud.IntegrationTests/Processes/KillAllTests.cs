@@ -7,6 +7,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Kills all four processes simultaneously under load, and checks that every completed write survives.</summary>
 [Collection(nameof(SharedDiskCluster))]
+[Trait("Category", "Extended")]
 public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     [Fact]

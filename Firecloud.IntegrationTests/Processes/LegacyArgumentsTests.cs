@@ -4,6 +4,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Tests the legacy command-line syntax <c>Firecloud.Host INDEX host:port host:port host:port host:port</c>.</summary>
+[Trait("Category", "Extended")]
 public sealed class LegacyArgumentsTests
 {
     [Fact]

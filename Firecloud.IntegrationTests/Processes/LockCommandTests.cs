@@ -7,6 +7,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
+[Trait("Category", "Extended")]
 public sealed class LockCommandTests
 {
     [Fact]

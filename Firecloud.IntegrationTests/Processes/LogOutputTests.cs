@@ -7,6 +7,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Checks that a node keeps serving and shuts down cleanly even if its log output cannot be written.</summary>
+[Trait("Category", "Extended")]
 public sealed class LogOutputTests
 {
     [Theory]

@@ -8,6 +8,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Executes the commands of "A cell is lost" in docs/operations/runbook.md.</summary>
+[Trait("Category", "Extended")]
 public sealed class LostCellRunbookTests : IDisposable
 {
     private static readonly string[] Keys = [.. Enumerable.Range(0, 60).Select(i => $"k{i}")];

@@ -14,6 +14,7 @@ using ConfigurationOptions = StackExchange.Redis.ConfigurationOptions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Moves keys from a real redis-server to Firecloud and back.</summary>
+[Trait("Category", "Extended")]
 public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output) : IClassFixture<InProcessNode>
 {
     private const string MixedKeys = """

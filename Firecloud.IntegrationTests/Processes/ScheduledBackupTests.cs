@@ -13,6 +13,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>
 /// Tests unattended backups: the systemd and Kubernetes schedules, retention, streaming through pipes and the last-backup metric.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;

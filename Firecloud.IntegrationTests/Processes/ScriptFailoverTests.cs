@@ -6,6 +6,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Checks that every successful Lua script is applied exactly once, even when nodes are killed.</summary>
 [Collection(nameof(SharedCluster))]
+[Trait("Category", "Extended")]
 public sealed class ScriptFailoverTests(SharedCluster shared)
 {
     private const int ClientsPerNode = 2;

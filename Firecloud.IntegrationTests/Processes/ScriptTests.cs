@@ -11,6 +11,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Tests the scripts in scripts/. The tests use free ports, a temporary state directory and the host assembly from the test
 /// build.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class ScriptTests : IAsyncLifetime
 {
     // A fake iptables that stores its rules in a file and supports the options -C, -A and -D.

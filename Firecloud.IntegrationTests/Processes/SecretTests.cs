@@ -10,6 +10,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Tests node and client processes that load their secret from a file. A command-line option or an environment variable specifies
 /// the file.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed class SecretTests : IAsyncLifetime
 {
     private const string MemberSecret = TestSecrets.Members;

@@ -8,6 +8,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Kills one node at a time, including the master, and deletes its data directory while clients keep sending requests.
 /// </summary>
 [Collection(nameof(SharedDiskCluster))]
+[Trait("Category", "Extended")]
 public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     [Fact]

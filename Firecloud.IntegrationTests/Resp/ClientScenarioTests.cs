@@ -9,6 +9,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Resp;
 
+[Trait("Category", "Extended")]
 public sealed class ClientScenarioTests(ITestOutputHelper output)
 {
     private static string ClientsDirectory => Prerequisites.ClientsDirectory;

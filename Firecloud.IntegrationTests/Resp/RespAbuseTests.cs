@@ -14,6 +14,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Resp;
 
+[Trait("Category", "Extended")]
 public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelper output) : IClassFixture<RespAbuseTests.Target>
 {
     private const string Password = "sesame";

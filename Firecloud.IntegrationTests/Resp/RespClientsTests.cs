@@ -7,6 +7,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
 
+[Trait("Category", "Extended")]
 public sealed class RespClientsTests
 {
     [ConditionalFact(Needs.Redis)]

@@ -7,6 +7,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Resp;
 
 [Collection(nameof(SharedCluster))]
+[Trait("Category", "Extended")]
 public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output)
 {
     [Fact]

@@ -10,6 +10,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
 
+[Trait("Category", "Extended")]
 public sealed class RespPushTests
 {
     [Fact]

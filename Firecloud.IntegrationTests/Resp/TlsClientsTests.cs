@@ -7,6 +7,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Resp;
 
 /// <summary>Runs OpenSSL and Node.js clients against a node, and against redis-server with the same certificates.</summary>
+[Trait("Category", "Extended")]
 public sealed class TlsClientsTests : IDisposable
 {
     private readonly TestPki _pki = new();

@@ -7,6 +7,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Storage;
 
 /// <summary>Tests the behavior of a cluster when another program fills the disks of its nodes.</summary>
+[Trait("Category", "Extended")]
 public class FullDiskTests
 {
     private const string SmallDiskSettings = """

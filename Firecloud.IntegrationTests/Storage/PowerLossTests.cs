@@ -8,6 +8,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Storage;
 
 /// <summary>Simulates a simultaneous power loss on all nodes. See "Power loss" in docs/internals/testing.md.</summary>
+[Trait("Category", "Extended")]
 public sealed class PowerLossTests(ITestOutputHelper output)
 {
     private static readonly string[] CrashPoints = Enum.GetNames<CrashPoint>();

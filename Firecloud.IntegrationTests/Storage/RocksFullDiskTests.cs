@@ -7,6 +7,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
 
+[Trait("Category", "Extended")]
 public sealed class RocksFullDiskTests : IDisposable
 {
     private const long ReserveBytes = 12 << 20;

@@ -12,6 +12,7 @@ namespace Firecloud.IntegrationTests.Web;
 /// <summary>
 /// Checks that a node exports metrics and traces to the collector that the standard OpenTelemetry environment variables specify.
 /// </summary>
+[Trait("Category", "Extended")]
 public sealed partial class OtlpTests : IDisposable
 {
     private const string HttpSpanName = "Microsoft.AspNetCore.Hosting.HttpRequestIn";

@@ -10,6 +10,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
 
+[Trait("Category", "Extended")]
 public sealed class PageTests : IAsyncLifetime
 {
     private static readonly string ScreenshotDirectory = Path.Combine(Command.Root, "TestResults", "page");

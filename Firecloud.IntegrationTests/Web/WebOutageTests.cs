@@ -5,6 +5,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
 
+[Trait("Category", "Extended")]
 public sealed class WebOutageTests(WebNodes nodes) : IClassFixture<WebNodes>
 {
     private readonly InProcessCluster _cluster = nodes.Cluster;

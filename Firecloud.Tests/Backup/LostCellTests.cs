@@ -21,7 +21,7 @@ public sealed class LostCellTests : IDisposable
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Partial_backup_is_not_blocked_by_transactions_of_a_lost_cell_and_a_restore_can_be_retried()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], TestCells.FastMoves, spares: 7);
@@ -65,7 +65,7 @@ public sealed class LostCellTests : IDisposable
             Assert.Equal("old", (await client.GetAsync(key))?.Text);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restoring_the_lost_source_cell_of_a_move_adds_only_the_keys_that_the_target_cell_lacks()
     {
         await using var cluster = await InProcessCluster.StartAsync(

@@ -14,7 +14,7 @@ public sealed class RestoreFencingTests : IDisposable
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restored_cluster_issues_higher_fencing_tokens_than_the_source_cluster_issued_after_the_backup()
     {
         var (backup, lastToken) = (default(string), "");

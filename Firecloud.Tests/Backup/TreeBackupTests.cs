@@ -202,7 +202,7 @@ public sealed class TreeBackupTests : IDisposable
         AssertEqual(Samples, await ExportAsync(client));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restoring_the_lost_source_cell_of_a_move_replaces_only_trees_with_missing_pages()
     {
         var settings = $"{SmallPages}\nfirecloud.advanced.coordinator.tombstone-purge-delay = 10 m";

@@ -21,6 +21,7 @@ public sealed class CellLossTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
+    [Trait("Category", "Extended")]
     public async Task Cell_that_restarts_empty_refuses_requests_until_the_loss_is_accepted(int lost)
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, spares: 4);
@@ -59,6 +60,7 @@ public sealed class CellLossTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Category", "Extended")]
     public async Task Forced_recovery_neither_serves_nor_moves_shards_before_it_has_the_map_of_the_other_cell(bool knowsOtherCell)
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], TestCells.FastMoves, onDisk: true, spares: 6);

@@ -13,7 +13,7 @@ public sealed class CellNotificationTests
         firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0", advanced.coordinator.tombstone-purge-delay = 5 m }
         """;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Notifications_continue_during_a_move_and_while_the_other_cell_is_unreachable()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings, spares: 4);

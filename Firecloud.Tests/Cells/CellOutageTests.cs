@@ -13,6 +13,7 @@ public sealed class CellOutageTests
     private static readonly string[] Keys = [.. Enumerable.Range(0, 500).Select(i => $"k{i}")];
 
     [Theory, InlineData(0), InlineData(1)]
+    [Trait("Category", "Extended")]
     public async Task Keys_of_a_healthy_cell_stay_usable_when_the_other_cell_is_down(int down)
     {
         var settings = $"{TestCells.FastMoves}\nfirecloud.resp.listen = \"127.0.0.1:0\"";

@@ -96,7 +96,7 @@ public sealed class ControlPlaneTests
             );
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Spares_become_a_cell_and_spares_again_and_the_control_plane_stops_without_a_client_error()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, spares: 4);
@@ -131,7 +131,7 @@ public sealed class ControlPlaneTests
             UntilAsync(cluster, 0, control => control.Nodes.Count(node => node is { Spare: true, Reachable: true }) == 4);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Spare_that_joins_through_DNS_stays_live_and_becomes_a_spare_again_if_its_cell_never_starts()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1], settings: TestSpares.Settings, spares: 3);

@@ -44,6 +44,7 @@ public class LimitsTests(ITestOutputHelper output)
     [InlineData(false, 0.1)]
     [InlineData(false, 0.3)]
     [InlineData(true, 0.5)]
+    [Trait("Category", "Extended")]
     public void Checker_accepts_a_history_with_hundreds_of_unknown_outcomes_on_one_key(bool versions, double unknownRate)
     {
         for (var seed = 1; seed <= 5; seed++)

@@ -40,7 +40,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Checker_accepts_thousands_of_operations_on_one_key()
     {
         var simulation = new RegisterSimulation(

@@ -230,6 +230,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Theory, MemberData(nameof(Clients))]
+    [Trait("Category", "Extended")]
     public async Task ExecuteAsync_commits_when_it_writes_the_maximum_number_of_keys(bool remote)
     {
         StoreKey[] keys = [.. Enumerable.Range(0, 8192).Select(i => (StoreKey)$"{_prefix}{i}")];

@@ -84,7 +84,7 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
         Assert.Equal("v", (await _client.GetAsync(_key))?.Text);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task PutMany_stores_all_values_when_they_exceed_the_limit_on_bytes_in_flight()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);

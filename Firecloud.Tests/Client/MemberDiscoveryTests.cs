@@ -49,7 +49,7 @@ public sealed class MemberDiscoveryTests
             await WaitUntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.GetEndpoint(3))));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Client_reports_degraded_health_while_a_node_refuses_one_of_its_watches()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);

@@ -13,7 +13,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
     private const int PutsPerCaller = 300;
     private const long BudgetBytes = 4096;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Put_allocates_no_more_than_its_budget()
     {
         await using var cluster = await InProcessCluster.StartAsync();

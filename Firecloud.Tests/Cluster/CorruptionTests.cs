@@ -14,7 +14,7 @@ public class CorruptionTests(ITestOutputHelper output)
     private const int Node = 3;
     private const int Keys = 200;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Node_never_serves_a_wrong_value_when_any_of_its_files_is_corrupt()
     {
         var seed = Random.Shared.Next();

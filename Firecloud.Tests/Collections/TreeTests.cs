@@ -33,6 +33,7 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(1), InlineData(5), InlineData(1000)]
+    [Trait("Category", "Extended")]
     public void Sorted_set_behaves_the_same_as_a_B_tree_and_as_a_single_value(int scoreCount)
     {
         var (random, store) = (new Random(scoreCount), new GroupHarness(SmallValueBytes, new PageCache(20_000)));

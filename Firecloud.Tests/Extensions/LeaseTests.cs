@@ -177,7 +177,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
                 );
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Split_brain_resolver_keeps_only_the_side_that_acquires_the_lease_in_an_even_partition()
     {
         var hosts = new List<IHost>();

@@ -18,7 +18,7 @@ public sealed class NotificationLossTests
     private const string Http = "firecloud.http.listen = \"127.0.0.1:0\"";
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(25);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Notification_channels_never_lose_a_change_silently_during_a_partition()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Http, [1, 1, 1]);

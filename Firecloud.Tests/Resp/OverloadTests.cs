@@ -38,7 +38,7 @@ public sealed class OverloadTests(RangeServerFixture fixture)
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Pipelined_SETRANGE_commands_are_done_or_refused_while_another_user_writes()
     {
         await using var admin = await fixture.ResetAsync();

@@ -211,7 +211,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Expensive_patterns_disconnect_their_subscriber_and_delay_no_other_user()
     {
         await using RespTestClient publisher = await ConnectAsync("app", 0),

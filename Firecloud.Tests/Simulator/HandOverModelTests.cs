@@ -19,6 +19,7 @@ public sealed class HandOverModelTests
     public static TheoryData<string> Mutants => [.. HandOverScope.ByMutant.Keys];
 
     [Theory, MemberData(nameof(SmallScopes))]
+    [Trait("Category", "Extended")]
     public void ModelChecker_finds_no_violation_in_a_small_shard_move_model(string scope) =>
         AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
 
@@ -27,6 +28,7 @@ public sealed class HandOverModelTests
         AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
 
     [Theory, MemberData(nameof(Mutants))]
+    [Trait("Category", "Extended")]
     public void ModelChecker_finds_a_violation_when_a_shard_move_rule_is_disabled(string mutant) =>
         AssertOutcome(SearchOutcome.Violation, HandOverScope.ByMutant[mutant], mutant);
 

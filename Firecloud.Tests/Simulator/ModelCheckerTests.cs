@@ -68,6 +68,7 @@ public sealed class ModelCheckerTests
         Assert.Equal(expected, ModelCheckerProgram.CombineExitCodes([first, second]));
 
     [Theory, MemberData(nameof(Scopes))]
+    [Trait("Category", "Extended")]
     public void ModelChecker_finds_no_violation_in_an_exhaustive_search_of_a_small_configuration(string name)
     {
         var (result, trace) = Explore(NamedScope.Resolve([name])[0].Flags, ModelRules.Protocol, Limits);
@@ -75,6 +76,7 @@ public sealed class ModelCheckerTests
     }
 
     [Theory, MemberData(nameof(Mutants))]
+    [Trait("Category", "Extended")]
     public void ModelChecker_finds_a_violation_only_when_a_bug_is_injected_into_the_protocol(string mutant) =>
         AssertMutantIsDetected(mutant, maxControlStates: 30_000);
 
@@ -120,7 +122,7 @@ public sealed class ModelCheckerTests
         Assert.True(result.Outcome == SearchOutcome.Exhausted, $"{result}{trace}");
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void ModelChecker_finds_a_violation_when_a_streamed_repair_accepts_an_undecided_value()
     {
         var rules = new ModelRules { RepairAcceptsOnlyDecided = false };

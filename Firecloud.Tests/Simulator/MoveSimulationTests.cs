@@ -22,7 +22,7 @@ public sealed class MoveSimulationTests
         Assert.InRange(moves, Runs / 2, int.MaxValue);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_violation_when_cells_lose_their_state()
     {
         var losses = 0;
@@ -50,7 +50,7 @@ public sealed class MoveSimulationTests
         Assert.InRange(stalled.NowMs, stallMs, long.MaxValue);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_violation_when_a_whole_cell_fails()
     {
         for (var seed = 0ul; seed < 200; seed++)
@@ -60,7 +60,7 @@ public sealed class MoveSimulationTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Cluster_is_balanced_and_needs_no_more_messages_per_operation_when_it_grows_to_100_nodes()
     {
         var (one, three, large) = (ScaleRun.Measure(1), ScaleRun.Measure(3), ScaleRun.Measure(25));

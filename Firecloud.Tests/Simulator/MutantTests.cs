@@ -54,7 +54,7 @@ public sealed class MutantTests
 
     // Ordinary random schedules rarely make a coordinator evict a gateway from its table. This test therefore reuses schedules
     // that were designed to expose an injected eviction bug (IgnoreGatewayEviction), but runs them with the correct protocol.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_stays_linearizable_when_coordinators_evict_gateways_from_their_tables()
     {
         var unmodified = Mutant.GetByName("IgnoreGatewayEviction") with { CreateRules = () => Rules.Protocol };

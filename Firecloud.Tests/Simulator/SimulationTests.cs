@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class SimulationTests
 {
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_safety_or_liveness_violation_in_1000_runs() => Simulate(seeds: 1000);
 
     [Fact, Trait("Category", "Soak")]
@@ -55,7 +55,7 @@ public sealed class SimulationTests
     }
 
     // Detects nondeterminism from per-process hash codes, and from state that leaks from one run into the next.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Simulations_are_deterministic_across_processes_and_run_order() => CompareTracesAsync(seeds: 2);
 
     [Fact, Trait("Category", "Soak")]
@@ -71,7 +71,7 @@ public sealed class SimulationTests
         Assert.Equal(traces, other.Output.Split(Environment.NewLine, StringSplitOptions.RemoveEmptyEntries).Order());
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Same_seed_replays_the_same_run()
     {
         var traces = new HashSet<ulong>();
@@ -88,7 +88,7 @@ public sealed class SimulationTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_exercises_the_failure_and_expiration_paths()
     {
         var (done, unknown, issuedAfterFaults, recovered, unaccepted, expired) = (0, 0, 0, 0, 0, 0);
@@ -133,7 +133,7 @@ public sealed class SimulationTests
         );
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_violation_and_refuses_requests_as_busy_under_overload()
     {
         var busy = 0;

@@ -14,7 +14,7 @@ public sealed class RocksCorruptionTests : IDisposable
 
     public void Dispose() => _fixture.Dispose();
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Store_detects_a_flipped_bit_in_a_record_and_names_the_key()
     {
         await FillAsync(2);

@@ -14,6 +14,7 @@ public sealed class RocksModelTests
     public static TheoryData<int> Seeds => [.. Enumerable.Range(1, 16)];
 
     [Theory, MemberData(nameof(Seeds))]
+    [Trait("Category", "Extended")]
     public async Task Store_matches_the_model_after_random_writes_syncs_restarts_and_crashes(int seed)
     {
         using var run = new ModelRun(seed);

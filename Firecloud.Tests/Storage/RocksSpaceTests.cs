@@ -43,7 +43,7 @@ public sealed class RocksSpaceTests : IDisposable
     }
 
     // Every blob file keeps some live values, so the store must copy those values before it can delete any file.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Store_reclaims_the_disk_space_of_blob_files_that_are_partly_obsolete()
     {
         var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.FromMilliseconds(1) });

@@ -102,7 +102,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
 
     // RocksDB often mistakes a flipped byte in the log for a torn write, and then silently discards the rest of the log. The
     // store must detect that loss.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Store_never_loses_data_silently_when_a_log_byte_is_corrupted() => FlipLogBytesAsync(positions: 80);
 
     [Fact, Trait("Category", "Soak")]

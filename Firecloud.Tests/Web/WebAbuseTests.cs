@@ -50,7 +50,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         CreateTxnAttack("transactions with a large invalid element", $$"""{"key":[{{Repeat("0,", 400_000)}}0]}""", count: 1),
     ];
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Server_serves_health_probes_and_other_users_within_its_memory_limit_when_every_route_is_abused()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);

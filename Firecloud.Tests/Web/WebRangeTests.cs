@@ -84,7 +84,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
         Assert.Equal("u:b:1", await ListAsync(""));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Limit_bounds_the_work_of_RESP_and_HTTP_requests_when_the_range_holds_many_tombstones()
     {
         // On a slow machine, the shared cluster would purge the tombstones during the test.

@@ -12,6 +12,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs the backplanes of SignalR and FusionCache between two applications that use different nodes.</summary>
 [Collection(nameof(SharedRedisServers))]
+[Trait("Category", "Extended")]
 public sealed class BackplaneTests(SharedRedisServers servers)
 {
     [Theory]

@@ -8,6 +8,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs the semaphores and reader-writer locks of DistributedLock.Redis, with contenders on every node.</summary>
 [Collection(nameof(SharedRedisServers))]
+[Trait("Category", "Extended")]
 public sealed class DistributedLockTests(SharedRedisServers servers)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);

@@ -13,6 +13,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs Hangfire with a producer in this process and with two <see cref="HangfireWorker"/> processes.</summary>
+[Trait("Category", "Extended")]
 public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output) : IClassFixture<SharedCluster>
 {
     private const int Jobs = 5000;

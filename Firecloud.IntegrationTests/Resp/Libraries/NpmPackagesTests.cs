@@ -5,6 +5,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs the checks in Clients/libraries.mjs, each of which uses one npm package on all nodes.</summary>
 [Collection(nameof(SharedRedisServers))]
+[Trait("Category", "Extended")]
 public sealed class NpmPackagesTests(SharedRedisServers servers)
 {
     [ConditionalTheory(Needs.NpmPackages)]

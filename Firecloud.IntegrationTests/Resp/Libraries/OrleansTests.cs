@@ -14,6 +14,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs two Orleans silos that use Redis for membership, grain state, the grain directory and reminders.</summary>
 [Collection(nameof(SharedCluster))]
+[Trait("Category", "Extended")]
 public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
 {
     private const int Grains = 8;

@@ -8,6 +8,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs the Redis output cache of ASP.NET Core in two applications that use different nodes.</summary>
 [Collection(nameof(SharedRedisServers))]
+[Trait("Category", "Extended")]
 public sealed class OutputCacheTests(SharedRedisServers servers)
 {
     [Theory]

@@ -8,6 +8,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Runs the four limiters of RedisRateLimiting.</summary>
 [Collection(nameof(SharedRedisServers))]
+[Trait("Category", "Extended")]
 public sealed class RateLimiterTests(SharedRedisServers servers)
 {
     private const string FixedWindow = "fixed window";

@@ -7,6 +7,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 
 /// <summary>Checks Pub/Sub failover in StackExchange.Redis, which the SignalR and FusionCache backplanes use.</summary>
 [Collection(nameof(SharedCluster))]
+[Trait("Category", "Extended")]
 public sealed class SubscriberFailoverTests(SharedCluster shared)
 {
     [Fact]

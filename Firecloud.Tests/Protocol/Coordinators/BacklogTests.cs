@@ -164,7 +164,7 @@ public class BacklogTests
         Assert.Equal(0, _cluster.Stores[0].Totals.Expiring);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Deletes_slow_down_to_the_rate_of_the_slowest_member()
     {
         _cluster.MsPerAccept[3] = 0.8;

@@ -101,7 +101,7 @@ public sealed class HashFloodingTests
 
     // Regression test: the keys of one Merkle tree leaf made a response exceed the maximum frame size. As a result, none of the
     // leaves in that response was ever repaired.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void AntiEntropy_repairs_all_leaves_when_one_leaf_is_too_large_for_a_single_response()
     {
         const int keyCount = 30_000;

@@ -19,6 +19,7 @@ public class LossTests(ITestOutputHelper output)
     [InlineData(65_507, 5_000, 0.05, 0.5)]
     [InlineData(1_472, 1_000, 0.1, 0.5)]
     [InlineData(8_972, 1_000, 0.1, 0.5)]
+    [Trait("Category", "Extended")]
     public void Session_keeps_at_least_half_of_its_throughput_under_random_packet_loss(
         int datagram,
         long roundTrip,
@@ -50,6 +51,7 @@ public class LossTests(ITestOutputHelper output)
     [InlineData(16, 256 << 10)]
     [InlineData(16, 4 << 20)]
     [InlineData(64, 4 << 20)]
+    [Trait("Category", "Extended")]
     public void Congestion_control_avoids_collapse_and_starvation_when_a_shared_queue_overflows(int senders, long queue)
     {
         var network = new BottleneckNetwork(1, senders) { RoundTripUs = 500, QueueCapacityBytes = queue };

@@ -7,6 +7,7 @@ namespace Firecloud.Tests.Transport.Routing;
 public sealed class RoutedMeshTests(ITestOutputHelper output)
 {
     [Theory, MemberData(nameof(RouteFaultTests.FailureTopologies), MemberType = typeof(RouteFaultTests))]
+    [Trait("Category", "Extended")]
     public void Session_delivers_every_response_with_only_a_brief_delay_when_links_fail(string name, string failedLinks) =>
         Run(name, failedLinks, seeds: 1);
 
@@ -46,6 +47,7 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
     [InlineData(0, 100)]
     [InlineData(null, 100)]
     [InlineData(3, 7_000)]
+    [Trait("Category", "Extended")]
     public void No_member_is_suspected_when_only_a_chain_of_links_remains(int? requester, int delayUs)
     {
         // The bits of the seed select the idle members.

@@ -45,7 +45,7 @@ public sealed class RouterTests(ITestOutputHelper output)
         Assert.Equal((212, 38), (serving, allServe));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Router_converges_for_every_combination_of_directed_link_failures()
     {
         var (serving, slowest) = (0, 0L);

@@ -372,7 +372,7 @@ all = [];
             "FenceOtherRequest",
             "A fence has another request ID than its write.",
             GroupSwarms.Fences,
-            new Patch("([|write.Id|], write.Attempt + 1", "write.Id with { Client = ~write.Id.Client }")
+            new Patch("pending.Id = [|write.Id|];", "write.Id with { Client = ~write.Id.Client }")
         ),
     ];
 
