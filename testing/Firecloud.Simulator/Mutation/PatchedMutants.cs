@@ -103,7 +103,9 @@ internal static class PatchedMutants
             "SkipIncarnationRegistration",
             "A replica does not store a recovering member's new incarnation.",
             Swarms.Recovering,
-            new Patch("[|store.CrashVector = crashVector;|]", "{ }")
+            new Patch("[|store.CrashVector = crashVector;|]", "{ }"),
+            // Without this patch, the recovery would reject every page and never complete.
+            new Patch("[|IsAfterRegistration(page)|]", "true")
         ),
         Create(
             "RecoverStalePurgeWatermark",

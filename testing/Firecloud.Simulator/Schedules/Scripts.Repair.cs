@@ -35,8 +35,8 @@ internal static partial class Scripts
         s.At(2).LoseState();
         s.Deliver(p => p.IsRecoveryMessage() && p.Message is not RangePageRequest);
         PutOnNode3Only(s);
-        s.Deliver(p => p.IsBetween(0, 2) && p.IsRecoveryMessage());
-        s.Deliver(p => p.IsBetween(2, 3) && p.IsRecoveryMessage());
+        // Node 0 responds last, because its page would otherwise complete a quorum without the page of node 3.
+        s.Deliver(p => p.IsBetween(1, 2, 3) && p.IsRecoveryMessage());
         s.Deliver(PacketFilters.IsRecoveryMessage);
         WriteAtTheOldOwner(s, Put(303));
     }
