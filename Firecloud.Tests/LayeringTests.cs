@@ -88,7 +88,7 @@ public sealed partial class LayeringTests
 
     // The layer order alone would allow a node's actors to depend on each other, so the document lists each allowed dependency
     // explicitly.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Folders_of_Firecloud_Actors_have_exactly_the_documented_dependencies()
     {
         var dependencies = GetDependencies("Firecloud.Actors");

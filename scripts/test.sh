@@ -230,11 +230,11 @@ if ! run_build build Firecloud.sln -p:RunAnalyzers=$analyzers; then
     finish
 fi
 
-# The model checker needs much CPU time but has no deadlines. It runs in the background at the lowest priority, so it uses the
-# time in which the other tests wait.
-background="FullyQualifiedName~.ModelCheckerTests.|FullyQualifiedName~.HandOverModelTests."
-foreground="FullyQualifiedName!~.ModelCheckerTests.&FullyQualifiedName!~.HandOverModelTests."
-run_tests model-checker Firecloud.Tests "$background" nice -n 19 > "$results/model-checker.log" 2>&1 &
+# The simulator and the model checker need much CPU time but have no deadlines. They run in the background at the lowest priority,
+# so they use the time in which the other tests wait. The determinism tests are the exception, because they wait for a process.
+background="FullyQualifiedName~Tests.Simulator.&FullyQualifiedName!~across_processes"
+foreground="FullyQualifiedName!~Tests.Simulator.|FullyQualifiedName~across_processes"
+run_tests simulator Firecloud.Tests "$background" nice -n 19 > "$results/simulator.log" 2>&1 &
 
 if [[ "$suite" == all ]]; then
     step "Formatting"
@@ -255,8 +255,8 @@ step "Firecloud.IntegrationTests"
 run_tests integration Firecloud.IntegrationTests "$foreground"
 count_results integration
 stop_compiler_server
-step "Model checker"
+step "Simulator and model checker"
 wait
-cat "$results/model-checker.log"
-count_results model-checker
+grep -v ' tests done, ' "$results/simulator.log" || true
+count_results simulator
 finish

@@ -12,7 +12,7 @@ namespace Firecloud.IntegrationTests.Doctor;
 
 public sealed class DoctorCommandTests
 {
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Doctor_reports_a_port_in_use_and_an_unwritable_data_directory()
     {
         using var occupied = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
@@ -70,6 +70,7 @@ public sealed class DoctorCommandTests
     }
 
     [ConditionalFact(Needs.NetworkNamespaces, Needs.Unshare, Needs.Strace)]
+    [Trait("Category", "Extended")]
     public async Task Doctor_reports_problems_with_the_machine_setup()
     {
         // This script runs the doctor command with three problems: the user does not own the data files, the MTU is too small,

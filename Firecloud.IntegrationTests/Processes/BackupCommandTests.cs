@@ -13,7 +13,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Backup_exits_with_code_1_when_it_omits_a_corrupt_collection()
     {
         await node.Client.HashSetAsync("tree", Enumerable.Range(0, 3000).ToDictionary(i => $"field{i}", i => $"{i}"));
@@ -72,7 +72,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await RunAsync(0, "import", exportFile, "--json", "--ignore-versions");
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Backup_commands_reject_unusable_files_with_an_error_message()
     {
         var client = node.Client;

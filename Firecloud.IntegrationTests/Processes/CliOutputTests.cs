@@ -56,7 +56,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restore_rejects_a_pipe_as_the_backup_file()
     {
         var result = await cli.RunAsync("$FC backup a.backup && $FC restore --force <(cat a.backup)");
@@ -75,6 +75,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [InlineData("status --timeout 60000", 143)]
     [InlineData("status --watch", 0)]
     [InlineData("restore file", 143)]
+    [Trait("Category", "Extended")]
     public async Task Command_exits_on_SIGTERM_while_waiting_for_an_unresponsive_node(string arguments, int code)
     {
         using var unresponsiveNode = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));

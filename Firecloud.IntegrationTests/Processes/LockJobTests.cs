@@ -13,6 +13,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("TERM", 143)]
     [InlineData("HUP", 129)]
+    [Trait("Category", "Extended")]
     public async Task Lock_is_not_released_until_a_signaled_child_process_finishes_its_cleanup(string signal, int code)
     {
         using var job = cli.Start(
@@ -70,7 +71,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         await Poll.UntilAsync(() => !IsRunning(step), "The program outlived the firecloud process.");
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Lock_command_uses_shell_conventions_for_PATH_lookup_and_exit_codes()
     {
         var result = await cli.RunAsync(
@@ -88,6 +89,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("$FC")]
     [InlineData("bash $SCRIPT")]
+    [Trait("Category", "Extended")]
     public async Task Lock_command_passes_the_environment_and_resource_limits_to_its_program(string firecloud)
     {
         var info = cli.Script(

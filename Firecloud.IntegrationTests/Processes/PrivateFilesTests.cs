@@ -12,7 +12,7 @@ public sealed class PrivateFilesTests
 {
     private const UnixFileMode GroupAndOtherPermissions = (UnixFileMode)0b000_111_111;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Node_creates_data_files_without_permissions_for_group_or_other_users()
     {
         var directory = Directory.CreateTempSubdirectory("firecloud-").FullName;

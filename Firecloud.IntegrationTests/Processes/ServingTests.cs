@@ -68,7 +68,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
 
     public Task DisposeAsync() => Task.CompletedTask;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Cli_reads_a_value_from_every_node_after_writing_it_to_one_node()
     {
         var put = await _cluster.RunAsync("put", "cli", "höllo", "--node", _cluster.Addresses[1]);

@@ -96,6 +96,7 @@ public sealed class RandomCollectionTests
     [InlineData(3, 0)]
     [InlineData(2, 400)]
     [InlineData(3, 400)]
+    [Trait("Category", "Extended")]
     public Task Firecloud_responds_like_Redis_to_random_commands(int protocol, int size) => CompareAsync(protocol, size, 150);
 
     [ConditionalTheory(Needs.Redis)]

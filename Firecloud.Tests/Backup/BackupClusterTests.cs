@@ -71,6 +71,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [InlineData(false, false)]
     [InlineData(false, true)]
     [InlineData(true, false)]
+    [Trait("Category", "Extended")]
     public async Task Backup_taken_under_load_is_consistent_and_can_be_restored(bool nodeFails, bool onDisk)
     {
         const int keys = 400;

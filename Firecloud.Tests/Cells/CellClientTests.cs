@@ -81,7 +81,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await UdpSystem.Until(() => held.Lost.IsCancellationRequested, "the holder is notified", Timeout.TotalSeconds);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Client_uses_other_cells_when_the_cell_of_its_seed_is_empty_unreachable_or_replaced()
     {
         const string Secrets = $"""

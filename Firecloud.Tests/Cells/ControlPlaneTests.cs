@@ -217,7 +217,7 @@ public sealed class ControlPlaneTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Downed_control_system_restarts_and_bootstraps_again_when_half_of_the_members_fail()
     {
         // The split brain resolver keeps the half with the lowest Akka.Cluster address, so the surviving node downs itself.

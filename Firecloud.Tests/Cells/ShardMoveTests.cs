@@ -62,7 +62,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         await AssertKeysAsync(cluster, node: 5);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Move_survives_a_restart_from_disk_and_a_client_forgets_it_when_the_cluster_is_recreated()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, onDisk: true, spares: 4);

@@ -32,7 +32,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
 
     private InProcessCluster Cluster => fixture.Cluster;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restricted_user_lists_and_watches_exactly_its_keys_while_shards_move_between_two_other_cells()
     {
         await Cluster.StartRespServerAsync(0);

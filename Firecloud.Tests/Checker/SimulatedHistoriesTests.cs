@@ -60,6 +60,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     public static TheoryData<InjectedBug> Bugs => [.. Enum.GetValues<InjectedBug>().Except([InjectedBug.None])];
 
     [Theory, MemberData(nameof(Bugs))]
+    [Trait("Category", "Extended")]
     public void Checker_detects_an_injected_bug_and_returns_a_short_counterexample(InjectedBug bug)
     {
         var sizes = new List<int>();

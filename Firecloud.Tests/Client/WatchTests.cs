@@ -84,7 +84,7 @@ public sealed class WatchTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Watchers_eventually_receive_the_latest_value_of_every_key_despite_node_crashes()
     {
         await using var cluster = await InProcessCluster.StartAsync();

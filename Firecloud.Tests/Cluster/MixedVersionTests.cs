@@ -17,7 +17,7 @@ public sealed class MixedVersionTests
 {
     private static readonly byte Current = VersionRange.Supported.Max;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Nodes_negotiate_the_highest_common_protocol_version_during_a_rolling_upgrade()
     {
         // The clients support only the current protocol version, so every node must support that version too.

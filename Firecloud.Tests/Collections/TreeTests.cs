@@ -11,6 +11,7 @@ public sealed class TreeTests
     private const int SmallValueBytes = 512;
 
     [Theory, InlineData(1), InlineData(2), InlineData(3)]
+    [Trait("Category", "Extended")]
     public void B_tree_list_behaves_like_an_array(int seed)
     {
         var (random, store, model, maxHeight) = (new Random(seed), new GroupHarness(SmallValueBytes), new List<string>(), 0);
@@ -182,7 +183,7 @@ public sealed class TreeTests
         Assert.Equal(100, store.Read(list => list.Select(new()).Count));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Corrupt_B_tree_pages_cause_refusals_instead_of_exceptions()
     {
         var (random, store, refusals) = (new Random(1), new GroupHarness(SmallValueBytes), 0);

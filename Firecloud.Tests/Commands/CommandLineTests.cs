@@ -38,6 +38,7 @@ public sealed class CommandLineTests
     [InlineData("--json=x")]
     [InlineData("--json:x")]
     [InlineData("--")]
+    [Trait("Category", "Extended")]
     public void Parse_accepts_an_option_like_value_only_after_a_double_dash_or_as_an_option_argument(string word)
     {
         Assert.Contains("To pass it as a key or value", GetParseError("put", "key", word), StringComparison.Ordinal);

@@ -64,7 +64,7 @@ public sealed class CommandEquivalenceTests
 
     // Commands that involve an expiration run at every node with a skewed clock. Other commands run at only one such node per
     // mode.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Commands_use_the_clock_of_the_owner_when_clocks_are_skewed() =>
         CompareAsync(SkewMs, (sample, mode) =>
             SkewedNodes

@@ -165,7 +165,7 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
         Assert.DoesNotContain(await reading, response => response.StartsWith('-'));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Commands_and_transactions_accept_the_maximum_number_of_keys()
     {
         await using var client = await fixture.ConnectAsync(node: 1);

@@ -136,7 +136,7 @@ public sealed class NotificationLossTests
         Assert.Equal(HttpStatusCode.Forbidden, response.StatusCode);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task FIRECLOUD_WATCH_delivers_every_key_or_closes_the_connection_when_the_client_is_slow()
     {
         const int keys = 300;

@@ -50,7 +50,7 @@ public sealed class OverloadTests(RangeServerFixture fixture)
         Assert.All(await writes, response => Assert.Matches($"^(:{ValueBytes}$|-BUSY)", response));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Concurrent_scans_are_done_or_refused_as_busy_while_another_user_scans()
     {
         await using var admin = await fixture.ResetAsync("k");

@@ -23,7 +23,7 @@ public sealed class ProgramOrderTests(ITestOutputHelper output)
     [Fact]
     public Task Pipelines_take_effect_in_order_when_nodes_crash() => RunWithFaultAsync(CrashAsync, [2, 0], pipelines: 60);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Pipelines_take_effect_in_order_when_nodes_are_isolated() =>
         RunWithFaultAsync(IsolateAsync, [1, 2, 0], pipelines: 60);
 

@@ -239,7 +239,7 @@ public sealed class RespSecurityTests
         );
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Hash_password_command_prints_a_salted_hash_of_a_valid_password()
     {
         var result = await Command.RunAsync(Command.Host("hash-password"), "correct horse\n");

@@ -9,7 +9,7 @@ public sealed class MoveSimulationTests
 {
     private const int Runs = 400;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_violation_when_shards_move()
     {
         var moves = 0;

@@ -10,7 +10,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
-using static Firecloud.Tests.Web.WebAbuseTests;
 
 namespace Firecloud.Tests.Web;
 
@@ -31,7 +30,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             await WhilePartitionedAsync(async () =>
             {
                 puts.AddRange(Enumerable.Range(0, 200).Select(i => ann.PutAsync($"flood{i}", new StringContent("v"))));
-                await WaitUntilAsync(() => Server.Connections.WriteCount == 200);
+                await Polling.UntilAsync(() => Server.Connections.WriteCount == 200);
                 Assert.Equal(HttpStatusCode.ServiceUnavailable, (await ann.DeleteAsync("flood0")).StatusCode);
                 for (var i = 0; i < 100; i++)
                 {
@@ -59,12 +58,12 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             // Fill the node's limit on bytes in flight. Each user then has only enough reserved capacity to start one write.
             _ = nodes.Cluster.PutAsync(0, "filler", new string('v', WindowBytes), timeoutMs: 60_000);
             var puts = Task.WhenAll(PutAsync(ann, "ann1"), PutAsync(ann, "ann2"), PutAsync(bob, "bob"));
-            await WaitUntilAsync(() => Server.Connections.WriteCount == 3);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 3);
             await abort.CancelAsync();
             await Assert.ThrowsAnyAsync<OperationCanceledException>(() => puts);
-            await WaitUntilAsync(() => Server.Connections.WriteCount < 3);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount < 3);
         });
-        await WaitUntilAsync(() => Server.Connections.WriteCount == 0);
+        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         Assert.Single(await Task.WhenAll(ann.GetAsync("ann1"), ann.GetAsync("ann2")), response => response.IsSuccessStatusCode);
         (await bob.GetAsync("bob")).EnsureSuccessStatusCode();
 
@@ -84,7 +83,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             requests.AddRange(ann.GetAsync("l"), ann.GetAsync("?prefix=l&values"), ann.DeleteAsync("d"));
             requests.Add(ann.PutAsync("chunked", JsonContent.Create(1234)));
             const int ReadBytes = 20 * (1 + LargeValueSizes.MinBytes) + 1 + LargeBytes + (16 << 10);
-            await WaitUntilAsync(() => Server.Memory.Used == 9 * ReadBytes + 3 * 4);
+            await Polling.UntilAsync(() => Server.Memory.Used == 9 * ReadBytes + 3 * 4);
         });
         Assert.All((await Task.WhenAll(requests))[20..], response => response.EnsureSuccessStatusCode());
         Assert.Contains("\"text\":\"1234\"", await ann.GetStringAsync("chunked"), StringComparison.Ordinal);
@@ -95,16 +94,16 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     {
         using var bob = CreateClient("bob");
         (await bob.PutAsync("wide", new StringContent(new string('v', 1 << 20)))).EnsureSuccessStatusCode();
-        await WaitUntilAsync(() => Server.Memory.Used == 0);
+        await Polling.UntilAsync(() => Server.Memory.Used == 0);
         const int HeldBytes = 30 << 20;
         Assert.True(Server.Memory.TryAcquire("bob", HeldBytes));
         Task<string> listing = null!;
         await WhilePartitionedAsync(() =>
         {
             listing = bob.GetStringAsync("?prefix=wide&values");
-            return WaitUntilAsync(() => Server.Memory.Used > HeldBytes);
+            return Polling.UntilAsync(() => Server.Memory.Used > HeldBytes);
         });
-        await WaitUntilAsync(() => Server.Memory.Used == HeldBytes);
+        await Polling.UntilAsync(() => Server.Memory.Used == HeldBytes);
         Assert.False(listing.IsCompleted);
         Server.Memory.Release("bob", HeldBytes);
         Assert.Contains(new string('v', 1 << 20), await listing, StringComparison.Ordinal);
@@ -119,11 +118,11 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         {
             var body = new StringContent("""{"then":[{"op":"increment","key":"t1"},{"op":"increment","key":"t2"}]}""");
             var post = ann.PostAsync(TxnEndpoint.Path, body, abort.Token);
-            await WaitUntilAsync(() => Server.Connections.WriteCount == 1);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 1);
             await abort.CancelAsync();
             await Assert.ThrowsAnyAsync<OperationCanceledException>(() => post);
         });
-        await WaitUntilAsync(() => Server.Connections.WriteCount == 0 && Server.Memory.Used == 0);
+        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0 && Server.Memory.Used == 0);
         Assert.Equal(HttpStatusCode.NotFound, (await ann.GetAsync("t1")).StatusCode);
     }
 
@@ -134,7 +133,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         var gets = string.Concat(Enumerable.Repeat(""",{"op":"get","key":"t3"}""", 200));
         var body = $$"""{"then":[{"op":"put","key":"t3","value":"{{new string('v', 8000)}}"}{{gets}}]}""";
         const int HeldBytes = 30 << 20;
-        await WaitUntilAsync(() => Server.Memory.Used == 0);
+        await Polling.UntilAsync(() => Server.Memory.Used == 0);
         Assert.True(Server.Memory.TryAcquire("bob", HeldBytes));
         var refused = await bob.PostAsync(TxnEndpoint.Path, new StringContent(body));
         Server.Memory.Release("bob", HeldBytes);
@@ -145,7 +144,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
 
     private async Task WhilePartitionedAsync(Func<Task> run)
     {
-        await WaitUntilAsync(() => Server.Connections.WriteCount == 0);
+        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         await nodes.Cluster.PartitionAsync([0], [1]);
         try
         {

@@ -174,7 +174,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         SocketFaults.DropIncomingPackets(vanishing);
         // The unreachable client never acknowledges this event, and TCP sends no keep-alive probes while data is unacknowledged.
         await PutAsync("a", "1");
-        await WebAbuseTests.WaitUntilAsync(() => _server.Connections.Count == 2);
+        await Polling.UntilAsync(() => _server.Connections.Count == 2);
 
         Assert.Contains("event: set", await ReadEventAsync(events), StringComparison.Ordinal);
         Assert.Equal(Heartbeat, await ReadEventAsync(events, skipsHeartbeats: false));

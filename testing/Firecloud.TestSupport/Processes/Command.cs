@@ -40,6 +40,8 @@ internal static class Command
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             WorkingDirectory = Path.GetTempPath(),
+            // This variable of tests.runsettings would slow down the start of a short-lived process.
+            Environment = { ["DOTNET_TC_CallCountingDelayMs"] = null },
         };
 
     /// <summary>Creates a command that sends a signal with the shell's builtin, because minimal systems lack /bin/kill.</summary>

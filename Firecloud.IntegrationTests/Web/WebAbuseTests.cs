@@ -12,9 +12,10 @@ using Microsoft.AspNetCore.Routing;
 using Xunit;
 using Xunit.Abstractions;
 
-namespace Firecloud.Tests.Web;
+namespace Firecloud.IntegrationTests.Web;
 
-// This test runs alone, because it measures the heap size of the whole process.
+// This test runs alone, because it measures the heap size of the whole process. Its many full collections would be slow in the
+// large heap of Firecloud.Tests.
 [Collection("Exclusive")]
 public sealed partial class WebAbuseTests(ITestOutputHelper output)
 {
@@ -103,17 +104,11 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 {
                     sockets.ForEach(socket => socket.Dispose());
                 }
-                await WaitUntilAsync(() => server.Memory.Used == 0);
+                await Polling.UntilAsync(() => server.Memory.Used == 0);
                 output.WriteLine($"  {Stopwatch.GetElapsedTime(started).TotalMilliseconds:0} ms");
             }
         }
-        await WaitUntilAsync(() => server.Connections.Count <= 1);
-    }
-
-    internal static async Task WaitUntilAsync(Func<bool> condition)
-    {
-        for (var started = Stopwatch.GetTimestamp(); !condition(); await Task.Delay(5))
-            Assert.True(Stopwatch.GetElapsedTime(started).TotalSeconds < 30, "The server did not release its resources.");
+        await Polling.UntilAsync(() => server.Connections.Count <= 1);
     }
 
     // Adds the query that selects the large value. The queries differ, because each endpoint rejects unknown parameters.
