@@ -194,7 +194,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(Enumerable.Range(0, 600).Select(i => $"k{i}").Order(StringComparer.Ordinal), found);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Backup_reads_all_acknowledged_writes_as_long_as_a_quorum_is_available()
     {
         await using var cluster = await InProcessCluster.StartAsync(
@@ -356,7 +356,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(first!.Version, (await client.GetAsync("k000"))!.Version);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Import_keeps_the_last_value_when_a_key_appears_on_several_lines()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);

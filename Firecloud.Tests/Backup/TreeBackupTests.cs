@@ -29,7 +29,7 @@ public sealed class TreeBackupTests : IDisposable
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Restore_rebuilds_B_trees_for_the_target_page_size_and_resumes_only_if_their_elements_are_unchanged()
     {
         await using var source = await InProcessCluster.StartAsync([1]);

@@ -19,7 +19,7 @@ namespace Firecloud.Tests.Cells;
 /// <summary>Runs the control plane and spare nodes in the test process, over the real transport.</summary>
 public sealed class ControlPlaneTests
 {
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Singleton_schedules_the_cleanup_of_a_default_cluster_and_moves_when_its_node_fails()
     {
         var settings = $"{TestSpares.Settings}\nfirecloud.security.secrets = [\"{TestSecrets.Members}\"]";

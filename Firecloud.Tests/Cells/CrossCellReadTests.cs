@@ -62,7 +62,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         Assert.True(cluster.GetMap().IsMoving(1));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Reads_stay_complete_when_the_cluster_grows_and_fail_when_a_cell_is_down()
     {
         var keys = CreateKeys(1200);

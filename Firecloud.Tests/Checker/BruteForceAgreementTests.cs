@@ -13,13 +13,13 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
     [Theory, Trait("Category", "Soak")]
     [InlineData(false, 7)]
     [InlineData(true, 5)]
-    [Trait("Category", "Extended")]
     public void Checker_and_brute_force_agree_on_many_histories(bool versions, int operations) =>
         Checker_and_brute_force_agree_on_random_histories(versions, histories: 8_000, operations);
 
     [Theory]
     [InlineData(false, 2_000, 7)]
     [InlineData(true, 2_000, 5)]
+    [Trait("Category", "Extended")]
     public void Checker_and_brute_force_agree_on_random_histories(bool versions, int histories, int operations)
     {
         var (linearizableCount, violationCount, onlyByVersion) = (0, 0, 0);

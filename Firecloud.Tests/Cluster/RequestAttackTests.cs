@@ -178,7 +178,7 @@ public sealed class RequestAttackTests
 
     // Regression test: a flood of client requests delayed the replica responses that were queued behind it, so writes through
     // other nodes timed out.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Client_that_floods_a_node_with_requests_does_not_block_other_clients()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);

@@ -15,7 +15,7 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
     private const string OldSecret = TestSecrets.Old;
     private const string NewSecret = TestSecrets.New;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Cluster_keeps_serving_while_its_secret_is_rotated_node_by_node()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Secrets(OldSecret));

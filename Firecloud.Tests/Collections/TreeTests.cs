@@ -100,6 +100,7 @@ public sealed class TreeTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
+    [Trait("Category", "Extended")]
     public void Removal_above_the_element_limit_is_refused_early_unless_few_members_remain(bool isDescending)
     {
         var store = new GroupHarness(SmallValueBytes);

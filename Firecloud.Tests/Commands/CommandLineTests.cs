@@ -9,6 +9,9 @@ namespace Firecloud.Tests.Commands;
 [Collection(nameof(CommandTree))] // All command trees share their options, which are not thread-safe.
 public sealed class CommandLineTests
 {
+    // Each new tree adds parents to the shared options, which makes the next tree slower to create.
+    private static readonly RootCommand Root = CommandTree.Create();
+
     [Theory]
     [InlineData("/h")]
     [InlineData("/?")]
@@ -38,7 +41,6 @@ public sealed class CommandLineTests
     [InlineData("--json=x")]
     [InlineData("--json:x")]
     [InlineData("--")]
-    [Trait("Category", "Extended")]
     public void Parse_accepts_an_option_like_value_only_after_a_double_dash_or_as_an_option_argument(string word)
     {
         Assert.Contains("To pass it as a key or value", GetParseError("put", "key", word), StringComparison.Ordinal);
@@ -153,7 +155,7 @@ public sealed class CommandLineTests
         var lines = output.ToString().Split(Environment.NewLine);
         var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]).ToList();
         Assert.Equal(["serve", "dev", "init", "config", "get", "put", "delete"], names.Take(7));
-        Assert.Equal(CommandTree.Create().Subcommands.Select(command => command.Name), names);
+        Assert.Equal(Root.Subcommands.Select(command => command.Name), names);
         Assert.Equal("  get            Get the value of a key", lines[Array.IndexOf(lines, "Read and write keys:") + 1]);
         Assert.All(lines, line => Assert.InRange(line.Length, 0, 80));
         Assert.DoesNotContain("--data", output.ToString(), StringComparison.Ordinal);
@@ -199,7 +201,7 @@ public sealed class CommandLineTests
     [Fact]
     public void Options_with_the_same_name_have_the_same_syntax_so_that_they_can_precede_the_command()
     {
-        var namesakes = GetOptions(CommandTree.Create()).GroupBy(option => option.Name);
+        var namesakes = GetOptions(Root).GroupBy(option => option.Name);
         Assert.All(namesakes, options => Assert.Single(options.Select(GetSyntax).Distinct()));
 
         static IEnumerable<Option> GetOptions(Command command) =>
@@ -237,5 +239,5 @@ public sealed class CommandLineTests
     private static string GetParseError(params string[] arguments) =>
         Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
 
-    private static ParseResult Parse(params string[] arguments) => CommandLine.Parse(CommandTree.Create(), arguments);
+    private static ParseResult Parse(params string[] arguments) => CommandLine.Parse(Root, arguments);
 }

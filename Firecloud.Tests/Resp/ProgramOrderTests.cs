@@ -20,7 +20,7 @@ public sealed class ProgramOrderTests(ITestOutputHelper output)
     [Fact]
     public Task Pipelines_take_effect_in_order_when_the_cluster_is_healthy() => RunHealthyAsync(pipelines: 600);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Pipelines_take_effect_in_order_when_nodes_crash() => RunWithFaultAsync(CrashAsync, [2, 0], pipelines: 60);
 
     [Fact, Trait("Category", "Extended")]

@@ -300,7 +300,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
                 );
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Node_fails_to_start_with_a_descriptive_error_when_the_RESP_port_is_in_use()
     {
         using var listener = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, 0);

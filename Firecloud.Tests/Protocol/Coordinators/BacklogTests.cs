@@ -31,6 +31,7 @@ public class BacklogTests
     private long Throttled => _cluster.Nodes.Sum(node => node.Proposer.Context.ThrottledWrites);
 
     [Theory, InlineData(0), InlineData(60_000), InlineData(-60_000)]
+    [Trait("Category", "Extended")]
     public void Writers_of_expiring_keys_slow_down_to_the_rate_of_expiration(int otherClocksMs)
     {
         Array.Fill(_cluster.WallOffsetsMs!, StartMs + otherClocksMs, 1, 3);
@@ -139,7 +140,7 @@ public class BacklogTests
         Assert.Equal(0, MaxStored);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Deletes_trigger_neither_throttling_nor_tombstone_cleanup_requests_while_a_member_is_down()
     {
         _cluster.FailMember(3);

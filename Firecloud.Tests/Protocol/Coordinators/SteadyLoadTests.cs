@@ -29,6 +29,7 @@ public class SteadyLoadTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
+    [Trait("Category", "Extended")]
     public void Sequential_puts_and_deletes_are_not_delayed_by_tombstone_purges(int nodeIndex)
     {
         var nodes = new VirtualTimeCluster(Limits, shards: 4);
