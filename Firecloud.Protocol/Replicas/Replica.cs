@@ -46,6 +46,7 @@ internal sealed class Replica
     // True if the replica has been a voting member at any time since it started. In that case, a configuration that omits this
     // node's address means that the node was removed, not that it restarted at a new address.
     private bool _hasVoted;
+    private uint _minVotingEpoch;
     private bool _isSyncing;
     private long _nowMs;
 
@@ -93,6 +94,7 @@ internal sealed class Replica
     public bool CanVote =>
         _view.State == NodeState.Voting
         && _store.Identity.IsComplete
+        && Epoch >= _minVotingEpoch
         && _rules.Reconfiguration.IsStoreOf(_store.Identity.JoinedInEpoch, SlotOccupant)
         && IsMember
         && _bulk.Eraser is not { BlocksVoting: true };
@@ -382,7 +384,7 @@ internal sealed class Replica
                 _store.Configuration is null
                 && ConfigurationSuccessors.AfterBootstrap(_configuration, view.DeclaredClusterId, _rules) is { } first
             )
-                OnConfigurationCommitted(first);
+                InstallBeforeVoting(first);
         }
         // Start a recovery only if the store still lacks data. The reported node state lags, and may be Recovering after the
         // recovery has finished.
@@ -518,6 +520,14 @@ internal sealed class Replica
         StartErasing();
     }
 
+    // Installs a configuration that is saved in the same sync as a new store. The node can enter the voting state before OnSynced
+    // is called, and a vote in the previous epoch could then serve the keys that the new configuration suspends.
+    private void InstallBeforeVoting(ConfigurationRecord record)
+    {
+        OnConfigurationCommitted(record);
+        _minVotingEpoch = _pendingConfiguration?.Configuration.Epoch ?? Epoch;
+    }
+
     // Sends the promised ballots to the local coordinator, so that it starts with ballots above them. Otherwise, its first writes
     // would be rejected.
     private void SendPromisesToCoordinator()
@@ -551,7 +561,7 @@ internal sealed class Replica
             return;
         // A discarded store must not return, because its records would undo later deletes of keys that the cluster lacks.
         var next = ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules);
-        OnConfigurationCommitted(next.WithNewStores(completed.DiscardedMembers));
+        InstallBeforeVoting(next.WithNewStores(completed.DiscardedMembers));
     }
 
     private void DrainOutbox(List<(int Member, object Message)> outbox)

@@ -44,6 +44,22 @@ public class ReplicaTests
         Assert.Equal([2ul], CallIds(_replica.Flush().AfterSync));
     }
 
+    // The sync thread notifies the membership actor directly, so the voting state can reach the replica before OnSynced does.
+    [Fact]
+    public void Replica_with_a_new_store_does_not_vote_before_it_has_installed_the_suspension_of_its_cell()
+    {
+        var replica = CreateReplica(new SimStore(1, 4, Rules.Protocol) { Identity = new StoreIdentity(1) });
+        var view = new ReplicaView(NodeState.Joining, AllMembers, AllMembers, []) { ClusterId = 1, DeclaredClusterId = 1 };
+        replica.SetView(view, 0);
+        Assert.True(replica.Flush().MustSync);
+
+        replica.SetView(view with { State = NodeState.Voting }, 0);
+        Assert.False(replica.CanVote);
+
+        replica.OnSynced();
+        Assert.True(replica.CanVote);
+    }
+
     [Fact]
     public void Read_waits_for_a_pending_sync_only_if_its_own_key_is_unsynced()
     {
