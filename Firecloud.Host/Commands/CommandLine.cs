@@ -54,6 +54,8 @@ internal static class CommandLine
 
     private static string[] Normalize(RootCommand root, string[] args)
     {
+        if (args is ["help", .. var topic])
+            args = [.. topic, "--help"];
         Command command = root;
         var serve = root.Subcommands.Single(c => c.Name == ServeCommand.Name);
         var help = root.Options.OfType<HelpOption>().Single();
@@ -87,14 +89,16 @@ internal static class CommandLine
         }
         if (helpName is not null)
         {
-            return args.Length == path.Count + 1
+            var cannotBeOperand = command.Arguments.Count == 0;
+            return cannotBeOperand || args.Length == path.Count + 1
                 ? [.. path, help.Name]
                 : throw new BadInputException(
                     $"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}"
                 );
         }
         // Default to the serve command if no command is given. Options of the root command, such as --version, are the exception.
-        if (command == root && !root.Options.Any(o => options.Contains(o.Name)))
+        var isRootOptionAlone = args.Length == 1 && root.Options.Any(o => options.Contains(o.Name));
+        if (command == root && !isRootOptionAlone)
         {
             command = serve;
             path = [serve.Name];
@@ -170,7 +174,7 @@ internal static class CommandLine
     {
         var parts = args[index].Split('=', 2);
         var option = known.FirstOrDefault(o => HasName(o, parts[0]))
-            ?? throw new BadInputException($"Unknown option '{args[index]}'. {EndOfOptionsHint}");
+            ?? throw new BadInputException($"Unknown option '{args[index]}'. {GetUnknownOptionHint(known, parts[0])}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
             return parts.Length == 1
                 ? [option.Name]
@@ -182,6 +186,11 @@ internal static class CommandLine
         CheckInteger(option.Name, option.ValueType, value);
         return value.Length == 0 ? [option.Name, value] : [$"{option.Name}={value}"];
     }
+
+    private static string GetUnknownOptionHint(IEnumerable<Option> known, string name) =>
+        CommandSuggestions.Suggest(known.Select(o => o.Name).Distinct(), name) is { } suggestion
+            ? $"{suggestion} {EndOfOptionsHint}"
+            : EndOfOptionsHint;
 
     private static bool HasName(Option option, string name) => option.Name == name || option.Aliases.Contains(name);
 

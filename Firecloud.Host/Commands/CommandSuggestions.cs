@@ -3,7 +3,7 @@ using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Finds the commands that a mistyped word may stand for.</summary>
+/// <summary>Finds the commands or options that a mistyped word may stand for.</summary>
 internal static class CommandSuggestions
 {
     /// <summary>Returns a sentence that suggests the most similar subcommands, or null if none is similar.</summary>
@@ -12,10 +12,16 @@ internal static class CommandSuggestions
         word = word.ToLowerInvariant();
         if (parent is RootCommand && FindEquivalent(word) is { } equivalent)
             return $"Did you mean '{equivalent}'?";
-        var nearest = parent.Subcommands.GroupBy(c => GetDistance(word, c.Name)).MinBy(group => group.Key);
-        if (nearest is null || nearest.Key > Math.Clamp(word.Length / 3, 1, 3))
+        return Suggest(parent.Subcommands.Select(c => c.Name), word);
+    }
+
+    /// <summary>Returns a sentence that suggests the most similar names, or null if none is similar.</summary>
+    public static string? Suggest(IEnumerable<string> candidates, string word)
+    {
+        var nearest = candidates.GroupBy(name => GetDistance(word, name)).MinBy(group => group.Key);
+        if (nearest is null || nearest.Key > Math.Clamp(word.TrimStart('-').Length / 3, 1, 3))
             return null;
-        var names = string.Join(" or ", nearest.Select(c => $"'{c.Name}'"));
+        var names = string.Join(" or ", nearest.Select(name => $"'{name}'"));
         return $"Did you mean {names}?";
     }
 

@@ -7,7 +7,7 @@ namespace Firecloud.Host.Commands;
 /// <summary>The commands that the help lists under one heading.</summary>
 internal sealed record HelpGroup(string Title, Command[] Commands);
 
-/// <summary>Prints the groups of commands as the help of the root command, and the standard help for any other command.</summary>
+/// <summary>Prints the top-level help with the commands grouped under headings. Subcommands use the standard help.</summary>
 internal sealed class GroupedHelpAction(HelpGroup[] groups) : SynchronousCommandLineAction
 {
     private const int LineWidth = 80;

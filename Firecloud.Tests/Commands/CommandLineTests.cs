@@ -79,6 +79,8 @@ public sealed class CommandLineTests
     [InlineData("looks like an address", "import", "host:6379,password=x")]
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
+    [InlineData("Did you mean '--timeout'?", "get", "key", "--timout", "1s")]
+    [InlineData("--version is not an option", "--version", "1", "cas", "key", "2")]
     [InlineData("Unknown option '--value'", "scan", "--value")]
     [InlineData("Specify at least 1", "scan", "--limit", "0")]
     [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "0")]
@@ -122,7 +124,9 @@ public sealed class CommandLineTests
     [InlineData("put", "-h")]
     [InlineData("serve", "--help")]
     [InlineData("member", "add", "--help")]
-    public void Parse_shows_help_when_the_help_option_is_the_only_argument_of_a_command(params string[] arguments) =>
+    [InlineData("help", "member", "add")]
+    [InlineData("--json", "status", "--help")]
+    public void Parse_shows_help_when_no_argument_can_be_a_key_or_value(params string[] arguments) =>
         Assert.IsType<GroupedHelpAction>(Parse(arguments).Action);
 
     [Theory]
@@ -217,7 +221,7 @@ public sealed class CommandLineTests
     [InlineData("members --help", "Did you mean 'member'?")]
     [InlineData("del k", "Did you mean 'delete' or 'delete-prefix'?")]
     [InlineData("set k v", "Did you mean 'put'?")]
-    [InlineData("help", "Did you mean '--help'?")]
+    [InlineData("version", "Did you mean '--version'?")]
     [InlineData("member lsit --json", "for 'firecloud member'. Did you mean 'list'?")]
     [InlineData("backup verfy file", "Did you mean 'verify'?")]
     [InlineData("frobnicate", "Unknown command 'frobnicate' for 'firecloud'.")]
