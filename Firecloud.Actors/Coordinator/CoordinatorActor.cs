@@ -3,14 +3,15 @@
 //
 //   Step  Role     Message                   From or to              Meaning
 //   1     gateway  receives PendingRequest   a caller on this node   A client reads or writes a key.
-//   2     gateway  sends    RequestBatch     the owner of the shard  Skipped if this node executes the request.
+//   2     gateway  sends    RequestBatch     the owner of the shard  The gateway forwards the request.
 //   3     owner    receives RequestBatch     a gateway               A .NET client is its own gateway and starts here.
 //   4     owner    sends    ReplicaRequest   the replicas            Prepare, Accept or Confirm. See ReplicaActor.
 //   5     owner    receives ReplicaResponse  each replica            The votes are counted until they form a quorum.
 //   6     owner    sends    ReplyBatch       the gateway             The result of the request.
 //   7     gateway  receives ReplyBatch       the owner               Completes the PendingRequest.
 //
-// A get needs no owner: any coordinator can run steps 4 and 5 with a Read. The other messages are:
+// If the gateway is also the owner, steps 2, 3, 6 and 7 need no messages. A get needs no owner, because any coordinator can run
+// steps 4 and 5 with a Read. The other messages are:
 //
 //   receives  CancelRequest, RequestReport     callers and clients   A cancellation; the latencies that a client measured.
 //   receives  RefreshRequest, PromisedBallots  replicas              Keys to rewrite; the promises of the local replica.
@@ -295,7 +296,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _coordinator.OnReplies(batch);
     }
 
-    // Sends the output that the state machine has queued for steps 2, 4 and 6.
+    // Sends the requests and replies that the state machine has queued (steps 2, 4 and 6).
     private void OnFlush()
     {
         _isFlushScheduled = false;

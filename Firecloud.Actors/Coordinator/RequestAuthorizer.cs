@@ -29,7 +29,7 @@ internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
     /// <summary>Returns true if the caller may add its measurements to the node's request metrics.</summary>
     public static bool MayReport(Caller caller) => caller.GetDenial(AccessLevel.Read) is null;
 
-    /// <summary>Returns true if the sender is a member. A sender whose session has ended cannot be identified as one.</summary>
+    /// <summary>Returns true if the sender may send replies, which requires a member whose session is still open.</summary>
     public bool MayReply(NodeContext node, IActorRef sender, Frame frame) =>
         Caller.Identify(node, _system, sender, frame) is { IsMember: true };
 

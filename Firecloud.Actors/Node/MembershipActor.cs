@@ -412,6 +412,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             var votes = _node.Configuration.Votes;
             var reachableVotes = votes.CountVotes(view.Usable);
             var reachability = view.Reachable.Contains(i) ? "reachable" : "unreachable";
+            if ((view.Reachable - view.Voting).Contains(i))
+                reachability += ", but its votes do not count yet";
             _log.Info(
                 "F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.",
                 _node.GetMemberAddress(i),

@@ -30,7 +30,7 @@ internal sealed class DiskSpaceMonitor(
             Check();
     }
 
-    /// <summary>Checks an in-memory store, because large values can fill a small heap between two periodic checks.</summary>
+    /// <summary>Checks whether an in-memory store is full, because it can fill up between two periodic checks.</summary>
     public void OnFlush()
     {
         if (store is MemoryRecordStore && store.Poll().IsFull != replica.DiskSpace.IsFull)

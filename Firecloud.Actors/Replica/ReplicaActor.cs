@@ -6,7 +6,7 @@
 //   Accept         promises the ballot and stores the record (Paxos phase 2).
 //   Confirm        promises the ballot, so that the owner can serve a get from its cache.
 //   Read           returns the key's record without a promise.
-//   Purge, Repair  purges a tombstone or stores a missing record, and sends no response.
+//   Purge, Repair  purges a tombstone or stores a missing record, and adds nothing to the response.
 //
 // The replica refuses a ballot that is lower than its promise. It responds only when the state that it reports is durable, so a
 // write passes through Dispatch, OnFlush and SyncThenSend. The other messages are:
@@ -384,9 +384,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     protected override void PostStop() => _store.Dispose();
 
-    // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
-    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads. A flush can also
-    // execute a queued range read, but that read's request has already moved the actor off the sender's thread.
+    // Returns true if a message can be handled without blocking on the disk. A Confirm uses only memory, and a flush only
+    // starts a sync. These messages run on the sender's thread, which saves a thread switch on reads. A flush may also read a
+    // queued range from disk. This is safe because a range request counts as blocking, so the actor is then on its own thread.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {

@@ -18,7 +18,7 @@ internal sealed class TransferAuthorizer(
     Func<NodeContext> getNode
 )
 {
-    /// <summary>Handles a transfer request. Returns false for any other message, and if the sender is not authorized.</summary>
+    /// <summary>Handles the message and returns true if it is a transfer request from an authorized sender.</summary>
     public bool TryHandle(object message, IActorRef sender, Frame frame) =>
         message switch
         {

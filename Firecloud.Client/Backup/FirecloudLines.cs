@@ -304,7 +304,10 @@ public static class FirecloudLines
             ValueKind = kind,
         };
         if (count > 0 ? kind == ValueKind.String : offset > 0)
-            throw new ImportLineException(lineNumber, "\"offset\" requires \"count\", which requires a collection.");
+            throw new ImportLineException(
+                lineNumber,
+                "\"offset\" requires \"count\", and \"count\" requires a collection instead of a string."
+            );
         return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
             : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
             : kind != ValueKind.String ? record with { Value = SortFields(value) }

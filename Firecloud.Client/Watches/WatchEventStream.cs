@@ -5,7 +5,9 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Watches;
 
-/// <summary>Merges the events of the cells that serve one watch, and lists the keys at the start and after a gap.</summary>
+/// <summary>
+/// Merges a watch's events from several cells. Lists the existing keys when the watch starts or may have missed events.
+/// </summary>
 internal sealed class WatchEventStream : IDisposable
 {
     // How often a watch checks for a newer cluster map while the shards that the cells report do not match the client's map.
@@ -128,8 +130,8 @@ internal sealed class WatchEventStream : IDisposable
     private async Task WaitForStepAsync()
     {
         var steps = _cells.ConvertAll(cell => cell.StartStep());
-        // Wake up periodically to check the cluster map. With a single cell, only a response can reveal a shard move, so no
-        // timer is needed.
+        // Poll the cluster map to detect shard moves. A client that knows only one cell does not poll until a response
+        // indicates that a shard has moved.
         if (_coverage.NeedsFullRead && (_store.Nodes.HasOtherCells || _coverage.HasConflict))
         {
             _wait ??= StartWait();

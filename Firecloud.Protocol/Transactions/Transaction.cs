@@ -408,7 +408,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // Returns true if the transaction has no result yet. A transaction whose time is up receives a timeout as its result.
+    // Returns true if the transaction can continue. Sets the result to a timeout if the deadline has passed.
     private bool TryContinue() => Result is null && !TryTimeOut();
 
     // Returns true if the current attempt can still commit. A transaction whose time is up receives a timeout as its result.

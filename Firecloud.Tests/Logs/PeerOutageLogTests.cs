@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Logs;
 public sealed class PeerOutageLogTests
 {
     [Fact]
-    public async Task Node_logs_a_stopped_peer_once_although_it_keeps_reconnecting()
+    public async Task Node_logs_a_peer_outage_once_despite_repeated_connection_attempts()
     {
         var logger = $"{typeof(RecordingLog).FullName}, {typeof(RecordingLog).Assembly.GetName().Name}";
         await using var cluster = await InProcessCluster.StartAsync(

@@ -26,7 +26,7 @@ public sealed class SimulationTests
         }
     }
 
-    // Half of the seeds go to the three swarms that combine all faults.
+    // Half of the seeds use one of the three swarms (simulation profiles) that combine all kinds of faults.
     private static Swarm GetBasicSwarm(ulong seed) =>
         (seed % 8) switch
         {

@@ -56,7 +56,8 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             return;
         PeerDirectory.For(system).SetReachable(change.Peer, false);
         TryMarkReported(change.Peer);
-        const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SilentMs:0} ms.";
+        const string Template =
+            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.";
         if (IsOutageRoutine(change.Peer))
             log.Info(Template, change.Peer, change.SilentFor.TotalMilliseconds);
         else

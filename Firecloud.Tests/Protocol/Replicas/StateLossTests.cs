@@ -120,7 +120,7 @@ public class StateLossTests
     // Member 3 has just restarted, so it does not know how much member 1 had written. Member 3 therefore cannot detect that the
     // store of member 1 is stale.
     [Fact]
-    public void Member_waits_to_vote_when_only_a_freshly_restarted_peer_has_checked_its_store_for_staleness()
+    public void Member_does_not_vote_if_its_store_was_verified_only_by_a_restarted_peer()
     {
         ExchangeAllHeartbeats();
         _synced[1] = 1;

@@ -1,5 +1,5 @@
-// A simulated client that watches one key or all keys across cells. WatchCoverage and WatchReader make the decisions, and this
-// class replaces the tasks of WatchEventStream and CellWatch. The client sometimes stops, and resumes from its last token.
+// A simulated client that watches one key or all keys across cells. It drives the real WatchCoverage and WatchReader, in place of
+// the asynchronous code in WatchEventStream and CellWatch. The client sometimes stops, and resumes from its last token.
 //
 // The client keeps a local copy of the keys. A watch that lists existing keys takes the values from its events. A changes-only
 // watch rereads a key after each event, as a cache does. After all moves and writes, the copy must converge to the stored values.

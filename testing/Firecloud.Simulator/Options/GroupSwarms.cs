@@ -1,8 +1,7 @@
 namespace Firecloud.Simulator.Options;
 
 /// <summary>
-/// Defines the swarms (simulation profiles) that test command groups, which are Redis commands that are committed together. These
-/// swarms run only when selected by name.
+/// Defines the swarms (simulation profiles) that test command groups, which are Redis commands that are committed together.
 /// </summary>
 internal static class GroupSwarms
 {

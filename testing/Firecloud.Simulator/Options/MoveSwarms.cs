@@ -3,7 +3,7 @@
 namespace Firecloud.Simulator.Options;
 
 /// <summary>
-/// Defines the swarms (simulation profiles) in which shards move between cells. They run only when selected by name.
+/// Defines the swarms (simulation profiles) in which shards move between cells.
 /// </summary>
 internal static class MoveSwarms
 {

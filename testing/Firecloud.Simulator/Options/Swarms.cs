@@ -1,7 +1,5 @@
 // Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
-// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds rotate through all swarms.
-// Among the other seeds, one in four adds range reads to a random swarm, one in four adds a small flow-control window, and the
-// rest use the Broad swarm.
+// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012).
 //
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.

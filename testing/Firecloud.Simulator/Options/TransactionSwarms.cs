@@ -1,6 +1,6 @@
 namespace Firecloud.Simulator.Options;
 
-/// <summary>Defines the swarms (simulation profiles) that test transactions. They run only when selected by name.</summary>
+/// <summary>Defines the swarms (simulation profiles) that test transactions.</summary>
 internal static class TransactionSwarms
 {
     /// <summary>

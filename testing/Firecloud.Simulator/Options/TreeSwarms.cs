@@ -12,7 +12,7 @@ namespace Firecloud.Simulator.Options;
 /// <param name="BackupRate">The probability that a backup or a restore starts together with a client call.</param>
 internal sealed record TreeOptions(ValueKind Type, SizeLimits Limits, bool CachesPages, double CollectorRate, double BackupRate);
 
-/// <summary>Defines the swarms (simulation profiles) that test B-tree collections. They run only when selected by name.</summary>
+/// <summary>Defines the swarms (simulation profiles) that test B-tree collections.</summary>
 internal static class TreeSwarms
 {
     /// <summary>
