@@ -174,7 +174,7 @@ internal static class CommandLine
     {
         var parts = args[index].Split('=', 2);
         var option = known.FirstOrDefault(o => HasName(o, parts[0]))
-            ?? throw new BadInputException($"Unknown option '{args[index]}'. {GetUnknownOptionHint(known, parts[0])}");
+            ?? throw new BadInputException($"Unknown option '{args[index]}'. {GetUnknownOptionHint(known, args[index])}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
             return parts.Length == 1
                 ? [option.Name]
@@ -187,8 +187,8 @@ internal static class CommandLine
         return value.Length == 0 ? [option.Name, value] : [$"{option.Name}={value}"];
     }
 
-    private static string GetUnknownOptionHint(IEnumerable<Option> known, string name) =>
-        CommandSuggestions.Suggest(known.Select(o => o.Name).Distinct(), name) is { } suggestion
+    private static string GetUnknownOptionHint(IEnumerable<Option> known, string argument) =>
+        CommandSuggestions.Suggest(known.Select(o => o.Name).Distinct(), argument) is { } suggestion
             ? $"{suggestion} {EndOfOptionsHint}"
             : EndOfOptionsHint;
 

@@ -29,7 +29,7 @@ internal static class CommandSuggestions
     private static string? FindEquivalent(string word) =>
         word switch
         {
-            "help" or "version" => $"--{word}",
+            "version" => "--version",
             "set" => "put",
             "rm" or "remove" => "delete",
             "ls" or "list" or "keys" => "scan",

@@ -34,7 +34,6 @@ public sealed class CellHealthTests(ITestOutputHelper output) : MultiNodeTestKit
     [Theory]
     [InlineData(0, "The members of cell 0 run another cluster")]
     [InlineData(1, "Cell 1 has lost its data")]
-    [Trait("Category", "Extended")]
     public async Task Other_cell_logs_and_diagnoses_a_cell_that_restarts_without_its_state(int cell, string reason)
     {
         await StartClusterAsync(TestCells.FastMoves, spares: 4);

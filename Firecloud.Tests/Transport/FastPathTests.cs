@@ -162,7 +162,7 @@ public sealed class FastPathTests
         Assert.True(backlog.IsEmpty);
     }
 
-    [Fact, Trait("Category", "Extended")]
+    [Fact]
     public async Task Nodes_and_clients_interoperate_when_their_fast_path_settings_differ()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], FastPathOff);
