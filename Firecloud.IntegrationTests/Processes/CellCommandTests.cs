@@ -41,16 +41,14 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
 
         await ExpectAsync(0, "(?s)cell 1: active, serving, 128 shards\n[^\n]*2 votes, zone [bc]", 1, "cell", "add");
 
-        await Task.WhenAll(
-            ExpectAsync(0, $"(?s)cell 0: active, serving, 128 shards.*{first}.*cell 1: active.*{second}", 6, "status"),
-            ExpectAsync(0, $"{second}=2", 0, "master", "move", second, "--dry-run"),
-            ExpectAsync(3, "Select one of them with --cell", 0, "member", "add", "127.0.0.1:1"),
-            ExpectAsync(3, $"{first} is already a member of cell 0", 0, "member", "add", first, "--cell", "1"),
-            ExpectAsync(3, "needs 4 reachable spares, but the cluster has 0", 6, "cell", "add"),
-            ExpectAsync(3, "Cell 0 cannot be removed", 6, "cell", "remove", "0"),
-            ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run"),
-            ExpectAsync(0, "The balancer is paused", 6, "cell", "balancer", "pause")
-        );
+        await ExpectAsync(0, $"(?s)cell 0: active, serving, 128 shards.*{first}.*cell 1: active.*{second}", 6, "status");
+        await ExpectAsync(0, $"{second}=2", 0, "master", "move", second, "--dry-run");
+        await ExpectAsync(3, "Select one of them with --cell", 0, "member", "add", "127.0.0.1:1");
+        await ExpectAsync(3, $"{first} is already a member of cell 0", 0, "member", "add", first, "--cell", "1");
+        await ExpectAsync(3, "needs 4 reachable spares, but the cluster has 0", 6, "cell", "add");
+        await ExpectAsync(3, "Cell 0 cannot be removed", 6, "cell", "remove", "0");
+        await ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run");
+        await ExpectAsync(0, "The balancer is paused", 6, "cell", "balancer", "pause");
         Assert.Equal(
             (BalancerMode.Paused, CellState.Active),
             (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State)

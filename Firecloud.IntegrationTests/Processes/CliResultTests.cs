@@ -78,12 +78,13 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
             """;
         var done = await RunInShellAsync($"txn <<< {Txn}");
         Assert.Equal((0, "succeeded\ndone\n5\nx\\ny\n"), (done.ExitCode, done.Output));
-        var runs = await Task.WhenAll(
-            RunInShellAsync($"txn --json <(printf %s {Txn})"),
-            RunInShellAsync("""txn - <<< '{"iff":[]}'"""),
-            RunInShellAsync("txn missing.json"),
-            RunInShellAsync("""txn <<< '{"then":[{"op":"increment","key":"t:a"}]}'""")
-        );
+        var runs = new[]
+        {
+            await RunInShellAsync($"txn --json <(printf %s {Txn})"),
+            await RunInShellAsync("""txn - <<< '{"iff":[]}'"""),
+            await RunInShellAsync("txn missing.json"),
+            await RunInShellAsync("""txn <<< '{"then":[{"op":"increment","key":"t:a"}]}'"""),
+        };
         Assert.Equal([1, 2, 2, 3], runs.Select(run => run.ExitCode));
         Assert.Equal("""{"status":"done","succeeded":false,"results":[{"found":false}]}""" + "\n", runs[0].Output);
         Assert.Contains("$.iff", runs[1].Errors, StringComparison.Ordinal);
@@ -148,12 +149,13 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
         var first = await node.RunAsync("scan", "r:", "--reverse", "--limit", "2");
         Assert.Equal("r:3\nr:2\n", first.Output);
         var cursor = first.Errors.Trim()["cursor: ".Length..];
-        var runs = await Task.WhenAll(
-            node.RunAsync("scan", "r:", "--reverse", "--values", "--cursor", cursor),
-            node.RunAsync("scan", "r:", "--cursor", cursor),
-            node.RunAsync("scan", "--from", "r:2", "--to", "r;", "--count"),
-            node.RunAsync("export", "-", "--prefix", "r:")
-        );
+        var runs = new[]
+        {
+            await node.RunAsync("scan", "r:", "--reverse", "--values", "--cursor", cursor),
+            await node.RunAsync("scan", "r:", "--cursor", cursor),
+            await node.RunAsync("scan", "--from", "r:2", "--to", "r;", "--count"),
+            await node.RunAsync("export", "-", "--prefix", "r:"),
+        };
         Assert.Equal(("r:1\ta\n", ""), (runs[0].Output, runs[0].Errors));
         Assert.Equal((2, ""), (runs[1].ExitCode, runs[1].Output));
         Assert.Equal("2\n", runs[2].Output);
