@@ -22,7 +22,8 @@ internal sealed class NodeService(
     ConfigSource? source = null
 ) : IHostedService, IAsyncDisposable
 {
-    private static readonly TimeSpan ControlPlaneDelay = TimeSpan.FromSeconds(3);
+    private const int BlockingThreads = 4;
+    private static readonly TimeSpan ControlPlaneDelay = TimeSpan.FromMinutes(1);
 
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
@@ -44,6 +45,9 @@ internal sealed class NodeService(
 
     public async Task StartAsync(CancellationToken cancellationToken)
     {
+        // The replica and the compilation of cold code block pool threads. The pool replaces a blocked thread only after half a
+        // second, and on a small machine, requests and heartbeats would wait meanwhile.
+        ThreadPool.SetMinThreads(Environment.ProcessorCount + BlockingThreads, Environment.ProcessorCount);
         await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
         cancellationToken.ThrowIfCancellationRequested();
         if (settings.Join is not null)
@@ -98,7 +102,8 @@ internal sealed class NodeService(
         return servers;
     }
 
-    // The control plane starts last, because the first requests and other nodes on this machine need the CPU more urgently.
+    // Starting the control plane costs seconds of CPU time, which the request path needs while its own code is still cold. A
+    // cluster with spares or several cells does not wait for this call (see MemberControlPlane).
     private static async Task WarmUpAndStartControlPlaneAsync(FirecloudNode node)
     {
         await WarmUp.RunAsync(node);
