@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
-using Firecloud.Bench.Latency;
 using Firecloud.Lab.Network;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 

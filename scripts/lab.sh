@@ -7,12 +7,14 @@ cd "$(dirname "$0")/.."
 
 usage() {
     cat <<'TEXT'
-usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seconds N] [--seed N] [--settings FILE] [--out FOLDER]
+usage: scripts/lab.sh [all|short|health|NAME …] [--peer etcd] [--profile NAME] [--members 3|4] [--seconds N] [--seed N]
+                      [--settings FILE] [--out FOLDER]
        scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
        scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--settings FILE] [--out FOLDER]
        scripts/lab.sh report FOLDER         write the report of a running or finished endurance run
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
+--profile NAME   emulate the network and disk delays of a deployment: local, zones or regions
 --seconds N      scale every scenario to last N seconds
 --minutes N      run mixed workloads under random faults for N minutes (default: 90)
 --keys N         load N keys before the endurance run (default: 1000000)

@@ -10,6 +10,7 @@ using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
 using Firecloud.TestSupport.Network;
+using Firecloud.TestSupport.Processes;
 using Grpc.Core;
 
 namespace Firecloud.Lab;
@@ -121,6 +122,7 @@ internal static class LabProgram
         var names =
             arguments.Names is ["all"] ? [.. all.Select(s => s.Name)]
             : arguments.Names is ["short"] ? ShortSuite
+            : arguments.Names is ["health"] ? [.. all.Where(s => s.Diagnosis is not null).Select(s => s.Name)]
             : arguments.Names;
         var chosen = new List<Scenario>();
         foreach (var name in names)
@@ -129,6 +131,7 @@ internal static class LabProgram
                 ?? throw new ScenarioException(
                     $"Unknown scenario '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}."
                 );
+            scenario = scenario with { Profile = arguments.Profile ?? scenario.Profile };
             if (scenario.ForClusterSize(arguments.Members) is { } adapted)
                 chosen.Add(arguments.Seconds is { } s ? adapted.WithDuration(s * 1000) : adapted);
             else
@@ -174,11 +177,12 @@ internal static class LabProgram
                 result.WatchEvents > 0
                     ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events"
                     : "";
+            var health = result.HealthSummary is { } effect ? $", {effect}" : "";
             var bank = result.BankSummary is { } summary ? $", {summary}" : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}"
+                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}{health}"
                 )
             );
         }
@@ -199,7 +203,8 @@ internal static class LabProgram
         {
             return await runner.RunAsync(scenario, seed, stop);
         }
-        catch (Exception e) when (e is InvalidOperationException or TimeoutException or IOException or RpcException)
+        catch (Exception e)
+            when (e is InvalidOperationException or TimeoutException or IOException or RpcException or SetupException)
         {
             Console.WriteLine($"{scenario.Name, -24} could not be run");
             setupFailures.Add($"FAILED {scenario.Name}: could not be run: {e.Message}");
@@ -265,6 +270,9 @@ internal sealed record LabArguments
     /// <summary>Gets the total number of steps per second across all workloads in an endurance run.</summary>
     public int Rate { get; init; } = 75;
 
+    /// <summary>Gets the profile for every scenario, or null to use the profile in the scenario file.</summary>
+    public DeploymentProfile? Profile { get; init; }
+
     public int? Seed { get; init; }
 
     /// <summary>
@@ -291,6 +299,7 @@ internal sealed record LabArguments
                         : throw InvalidValue("--peer must be etcd or firecloud"),
                 },
                 "--members" => arguments with { Members = ReadNumber(3, 4) },
+                "--profile" => arguments with { Profile = ScenarioFile.ParseProfile(ReadValue()) },
                 "--seconds" => arguments with { Seconds = ReadNumber(2, 600) },
                 "--minutes" => arguments with { Minutes = ReadNumber(1, 10_080) },
                 "--keys" => arguments with { Keys = ReadNumber(100, 100_000_000) },
@@ -305,7 +314,7 @@ internal sealed record LabArguments
                 },
                 _ when args[i].StartsWith('-') => throw new ScenarioException(
                     $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --minutes, --keys, --rate, "
-                        + "--seed, --settings, --out."
+                        + "--profile, --seed, --settings, --out."
                 ),
                 _ => AddScenarioName(args[i]),
             };

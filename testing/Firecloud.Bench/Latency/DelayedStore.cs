@@ -5,6 +5,7 @@ using Firecloud.Bench.Stores.Etcd;
 using Firecloud.Bench.Stores.Resp;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Latency;
@@ -14,8 +15,8 @@ namespace Firecloud.Bench.Latency;
 /// </summary>
 internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
 {
-    /// <summary>The round-trip time with which every store starts.</summary>
-    public static readonly TimeSpan InitialRoundTrip = TimeSpan.FromMilliseconds(20);
+    /// <summary>The delays with which every store starts. They are the longest that are measured.</summary>
+    public static readonly DeploymentProfile InitialProfile = DeploymentProfile.Regions;
 
     public DelayedNetwork Network => network;
 
@@ -39,10 +40,10 @@ internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : De
 
     public static async Task<DelayedEtcd> StartAsync(string directory)
     {
-        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, InitialRoundTrip);
+        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, InitialProfile);
         try
         {
-            return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, slot: network.Slot));
+            return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, network: network));
         }
         catch
         {
@@ -91,7 +92,7 @@ internal sealed class DelayedFirecloud : DelayedStore
                 firecloud.security.anonymous-access = admin
                 firecloud.security.protected-mode = off
                 """,
-                WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),
+                WrapCommand = network.Wrap,
             }
         );
 
@@ -100,7 +101,7 @@ internal sealed class DelayedFirecloud : DelayedStore
     public static async Task<DelayedFirecloud> StartAsync(string directory)
     {
         var host = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable);
-        var store = new DelayedFirecloud(await DelayedNetwork.CreateAsync(Nodes, InitialRoundTrip), host, directory);
+        var store = new DelayedFirecloud(await DelayedNetwork.CreateAsync(Nodes, InitialProfile), host, directory);
         try
         {
             for (var i = 0; i < Nodes; i++)

@@ -2,6 +2,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
+using Firecloud.TestSupport.Network;
 using static Firecloud.Bench.Metrics.LoadMetrics;
 
 namespace Firecloud.Bench.Latency;
@@ -38,7 +39,8 @@ internal static class LatencyBench
 
     private static Row[] CreateRows()
     {
-        var (slow, fast) = (DelayedStore.InitialRoundTrip, TimeSpan.FromMilliseconds(1));
+        var slow = DeploymentProfile.Local with { Name = "20 ms between nodes", RoundTrip = TimeSpan.FromMilliseconds(20) };
+        var fast = DeploymentProfile.Local with { Name = "1 ms between nodes", RoundTrip = TimeSpan.FromMilliseconds(1) };
         var closed = Puts with { Clients = 16 };
         // Send at a fixed rate, because closed-loop clients can fall into lockstep with a store's batches, which hides the wait
         // for the previous batch. 64 connections can sustain this rate even at a latency of 100 ms.
@@ -58,30 +60,41 @@ internal static class LatencyBench
             new("1ms", fastPuts[P50], fastPuts[RoundTrip]),
             Compare("1ms", closed, fast),
             Compare("1ms", paced, fast),
+            Compare("zones", closed, DeploymentProfile.Zones),
+            Compare("zones", paced, DeploymentProfile.Zones),
+            Compare("zones", closed, DeploymentProfile.Zones, atFollower: true),
+            Compare("regions", closed, DeploymentProfile.Regions),
+            Compare("regions", paced, DeploymentProfile.Regions),
             new("legacy", legacy[Sample.Failures]) { Max = 0 },
         ];
     }
 
-    private static Row Compare(string id, Workload workload, TimeSpan roundTrip, bool atFollower = false, double? max = null)
+    private static Row Compare(
+        string id,
+        Workload workload,
+        DeploymentProfile profile,
+        bool atFollower = false,
+        double? max = null
+    )
     {
-        Metric At(Contender contender) => CreateMetric(contender, workload, roundTrip, atFollower);
+        Metric At(Contender contender) => CreateMetric(contender, workload, profile, atFollower);
         return Row.Ratio(id, At(FirecloudStore), At(EtcdStore), P50, max: max);
     }
 
-    private static Metric CreateMetric(Contender contender, Workload workload, TimeSpan roundTrip, bool atFollower = false)
+    private static Metric CreateMetric(Contender contender, Workload workload, DeploymentProfile profile, bool atFollower = false)
     {
         var node = atFollower ? "non-owner or follower" : "owner or leader";
-        var title = $"{workload.Title}, {node}, {Spread.Format(roundTrip.TotalMilliseconds)} ms between nodes";
+        var title = $"{workload.Title}, {node}, {profile.Name}";
         var metric = Metric.Create<DelayedStore>(title, contender, async (store, time) =>
         {
-            store.Network.SetRoundTrip(roundTrip);
+            store.Network.SetProfile(profile);
             store.ConnectsToFollower = atFollower;
             var sample = await MeasureAsync(store, workload, time);
             store.ConnectsToFollower = false;
-            sample[RoundTrip] = (await store.Network.MeasureRoundTripAsync(0, 1)).Median;
+            sample[RoundTrip] = Spread.FromValues(await store.Network.MeasureRoundTripAsync(0, 1)).Median;
             return sample;
         });
-        // Measure the longer network delay first, because a store may remember its lowest round-trip time.
-        return metric with { Stage = roundTrip == DelayedStore.InitialRoundTrip ? 0 : 1 };
+        // Measure the longest network delay first, because a store may remember its lowest round-trip time.
+        return metric with { Stage = (int)(DelayedStore.InitialProfile.RoundTrip - profile.RoundTrip).TotalMicroseconds };
     }
 }

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Runtime.InteropServices;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
 

@@ -10,6 +10,9 @@ internal enum NodeState
     /// <summary>The node gets little CPU time, but is expected to serve.</summary>
     Starved,
 
+    /// <summary>The node's processor, disk or network is so slow that only the other nodes are expected to serve.</summary>
+    Slow,
+
     Paused,
     Down,
 }
@@ -136,7 +139,8 @@ internal sealed class FaultState
             FaultKind.Pause => (running, NodeState.Paused),
             FaultKind.Resume => (_nodes[node] == NodeState.Paused, NodeState.Up),
             FaultKind.Starve => (running, NodeState.Starved),
-            FaultKind.Relieve => (_nodes[node] == NodeState.Starved, NodeState.Up),
+            _ when fault.IsDelay || fault.Kind == FaultKind.Throttle => (running, NodeState.Slow),
+            FaultKind.Relieve => (_nodes[node] is NodeState.Starved or NodeState.Slow, NodeState.Up),
             FaultKind.Wipe => (_nodes[node] == NodeState.Down, NodeState.Down),
             FaultKind.FillDisk => (!_isDiskFull[node], _nodes[node]),
             FaultKind.FreeDisk => (_isDiskFull[node], _nodes[node]),

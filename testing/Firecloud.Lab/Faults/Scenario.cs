@@ -3,6 +3,8 @@
 //
 // Nodes are named by role and numbered from 0 to 3. M is the master (for etcd, the leader at the start of the scenario), and a, b
 // and c are the other nodes. Links are directed: the arc (from, to) carries datagrams in one direction.
+using Firecloud.TestSupport.Network;
+
 namespace Firecloud.Lab.Faults;
 
 internal enum FaultKind
@@ -37,7 +39,19 @@ internal enum FaultKind
     /// <summary>The node is starved of CPU time by frequent short pauses. It must still serve its clients.</summary>
     Starve,
 
-    /// <summary>The starved node runs at full speed again.</summary>
+    /// <summary>The node runs for 20 ms of every 100 ms.</summary>
+    Throttle,
+
+    /// <summary>Each sync of the node takes <see cref="Fault.Amount"/> milliseconds.</summary>
+    DelaySyncs,
+
+    /// <summary>Each read of a file takes <see cref="Fault.Amount"/> milliseconds.</summary>
+    DelayReads,
+
+    /// <summary>Each packet between the node and another member is delayed by <see cref="Fault.Amount"/> milliseconds.</summary>
+    DelayLinks,
+
+    /// <summary>The starved, throttled or delayed node runs at full speed again.</summary>
     Relieve,
 
     /// <summary>The data directory of a stopped node is emptied.</summary>
@@ -82,8 +96,13 @@ internal sealed record Fault(FaultKind Kind, string Text)
     /// <summary>Gets the affected directed links.</summary>
     public IReadOnlyList<(int From, int To)> Arcs { get; init; } = [];
 
-    /// <summary>Gets the loss probability (0 to 1) for a Loss fault, or the clock offset in seconds for a Clock fault.</summary>
+    /// <summary>Gets the probability, offset or delay that <see cref="FaultKind"/> defines for the kind of fault.</summary>
     public double Amount { get; init; }
+
+    public bool IsDelay => Kind is FaultKind.DelaySyncs or FaultKind.DelayReads or FaultKind.DelayLinks;
+
+    /// <summary>Gets a value indicating whether the node keeps running but must report a health problem.</summary>
+    public bool MakesUnhealthy => IsDelay || Kind == FaultKind.Throttle || (Kind == FaultKind.Clock && Amount != 0);
 }
 
 /// <summary>A fault and the time at which it is applied.</summary>
@@ -121,6 +140,17 @@ internal sealed record Scenario(
 
     /// <summary>Gets the number of accounts in the bank workload, or 0 if the scenario does not run that workload.</summary>
     public int BankAccounts { get; init; }
+
+    public DeploymentProfile Profile { get; init; } = DeploymentProfile.Local;
+
+    /// <summary>Gets the text that <c>firecloud doctor</c> must report for each unhealthy node, or null to check nothing.</summary>
+    public string? Diagnosis { get; init; }
+
+    /// <summary>Gets the number of additional clients at each node that send commands without a pause.</summary>
+    public int SaturatingClients { get; init; }
+
+    /// <summary>Gets additional HOCON settings for the Firecloud nodes.</summary>
+    public string Settings { get; init; } = "";
 
     /// <summary>Gets the timeout of each client operation, or null to use the runner's timeout.</summary>
     public TimeSpan? OperationTimeout { get; init; }

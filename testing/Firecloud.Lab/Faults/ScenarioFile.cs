@@ -2,6 +2,8 @@
 // starts a comment (see docs/internals/fault-injection.md). The parser validates names and times, and checks that each fault is
 // possible in the state at that time.
 using System.Globalization;
+using Firecloud.TestSupport.Network;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Faults;
 
@@ -30,81 +32,87 @@ internal static class ScenarioFile
     /// <exception cref="ScenarioException">The scenario is invalid.</exception>
     public static Scenario Parse(string name, string text)
     {
-        var (about, target, recoveryTarget, end, locks, watchers, accounts) = ("", 250, 1000, 0L, 0, 0, 0);
-        TimeSpan? timeout = null;
-        var steps = new List<Step>();
+        var scenario = new Scenario(name, Description: "", TargetMs: 250, RecoveryTargetMs: 1000, EndMs: 0, Steps: []);
         var state = FaultState.Healthy(Nodes);
         var lines = text.Split('\n');
         for (var i = 0; i < lines.Length; i++)
         {
-            var words = lines[i].Split('#')[0].Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries);
             try
             {
-                switch (words)
-                {
-                    case []:
-                        break;
-                    case ["about", ..]:
-                        about = string.Join(' ', words[1..]);
-                        break;
-                    case ["target", var number, "ms"]:
-                        target = (int)ParseNumber(number, 1, 60_000);
-                        break;
-                    case ["back", var number, "ms"]:
-                        recoveryTarget = (int)ParseNumber(number, 1, 60_000);
-                        break;
-                    case ["timeout", var number, "ms"]:
-                        timeout = TimeSpan.FromMilliseconds(ParseNumber(number, 1, 60_000));
-                        break;
-                    case ["locks", var number]:
-                        locks = (int)ParseNumber(number, 1, 100);
-                        break;
-                    case ["watchers", var number]:
-                        watchers = (int)ParseNumber(number, 1, 100);
-                        break;
-                    case ["bank", var number]:
-                        accounts = (int)ParseNumber(number, 2, 1000);
-                        break;
-                    case ["end", var number]:
-                        end = (long)(ParseNumber(number, 0.1, MaxSeconds) * 1000);
-                        break;
-                    case ["at", var number, .. var fault] when fault.Length > 0:
-                        var at = (long)(ParseNumber(number, 0, MaxSeconds) * 1000);
-                        if (steps.Count > 0 && at < steps[^1].AtMs)
-                            throw new ScenarioException($"The time {number} s is earlier than the time of the previous fault.");
-                        foreach (var each in ParseFaults(fault))
-                        {
-                            state = state.With(each);
-                            steps.Add(new Step(at, each));
-                        }
-                        break;
-                    default:
-                        throw new ScenarioException(
-                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, locks N, watchers N, bank N, at SECONDS FAULT …, or end SECONDS."
-                        );
-                }
+                var earlierSteps = scenario.Steps.Count;
+                scenario = ParseLine(scenario, lines[i]);
+                foreach (var step in scenario.Steps.Skip(earlierSteps))
+                    state = state.With(step.Fault);
             }
             catch (ScenarioException e)
             {
                 throw new ScenarioException($"{name}, line {i + 1}: {e.Message}");
             }
         }
-        if (about.Length == 0)
+        if (scenario.Description.Length == 0)
             throw new ScenarioException($"{name}: the required line 'about TEXT' is missing.");
-        if (end == 0)
+        if (scenario.EndMs == 0)
             throw new ScenarioException($"{name}: the required line 'end SECONDS' is missing.");
-        if (steps.Count > 0 && steps[^1].AtMs > end)
-            throw new ScenarioException($"{name}: the scenario ends at {end} ms, before its last fault.");
+        if (scenario.Steps is [.., var last] && last.AtMs > scenario.EndMs)
+            throw new ScenarioException($"{name}: the scenario ends at {scenario.EndMs} ms, before its last fault.");
         if (!state.IsHealed)
             throw new ScenarioException($"{name}: the scenario must end with all faults healed and every node running.");
-        return new Scenario(name, about, target, recoveryTarget, end, steps)
-        {
-            Locks = locks,
-            Watchers = watchers,
-            BankAccounts = accounts,
-            OperationTimeout = timeout,
-        };
+        return scenario;
     }
+
+    /// <summary>Returns the deployment profile with the given name.</summary>
+    /// <exception cref="ScenarioException">The name is unknown.</exception>
+    public static DeploymentProfile ParseProfile(string name) =>
+        DeploymentProfile.All.FirstOrDefault(profile => profile.Name == name)
+        ?? throw new ScenarioException($"Unknown profile '{name}'. Use local, zones or regions.");
+
+    private static Scenario ParseLine(Scenario scenario, string line) =>
+        line.Split('#')[0].Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries) switch
+        {
+            [] => scenario,
+            ["about", .. var text] => scenario with { Description = string.Join(' ', text) },
+            ["target", var number, "ms"] => scenario with { TargetMs = (int)ParseNumber(number, 1, 60_000) },
+            ["back", var number, "ms"] => scenario with { RecoveryTargetMs = (int)ParseNumber(number, 1, 60_000) },
+            ["timeout", var number, "ms"] => scenario with
+            {
+                OperationTimeout = TimeSpan.FromMilliseconds(ParseNumber(number, 1, 60_000)),
+            },
+            ["profile", var profile] => scenario with { Profile = ParseProfile(profile) },
+            ["set", var key, .. var value] => scenario with
+            {
+                Settings = $"{scenario.Settings}firecloud.{key} = {string.Join(' ', value)}\n",
+            },
+            ["diagnosis", .. var text] => scenario with { Diagnosis = string.Join(' ', text) },
+            ["saturate", var number] => scenario with { SaturatingClients = (int)ParseNumber(number, 1, 1000) },
+            ["locks", var number] => scenario with { Locks = (int)ParseNumber(number, 1, 100) },
+            ["watchers", var number] => scenario with { Watchers = (int)ParseNumber(number, 1, 100) },
+            ["bank", var number] => scenario with { BankAccounts = (int)ParseNumber(number, 2, 1000) },
+            ["end", var number] => scenario with { EndMs = (long)(ParseNumber(number, 0.1, MaxSeconds) * 1000) },
+            ["at", var number, .. { Length: > 0 } fault] => AddSteps(scenario, number, fault),
+            _ => throw new ScenarioException(
+                $"Invalid line '{line.Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, profile NAME, set KEY "
+                    + "VALUE, diagnosis TEXT, saturate N, locks N, watchers N, bank N, at SECONDS FAULT …, or end SECONDS."
+            ),
+        };
+
+    private static Scenario AddSteps(Scenario scenario, string seconds, string[] fault)
+    {
+        var atMs = (long)(ParseNumber(seconds, 0, MaxSeconds) * 1000);
+        if (scenario.Steps is [.., var last] && atMs < last.AtMs)
+            throw new ScenarioException($"The time {seconds} s is earlier than the time of the previous fault.");
+        return scenario with { Steps = [.. scenario.Steps, .. ParseFaults(fault).Select(each => new Step(atMs, each))] };
+    }
+
+    // Parses a node and a delay, which is a number of milliseconds or the word "hung".
+    private static Fault ParseDelay(FaultKind kind, string[] words) =>
+        new(kind, string.Join(' ', words))
+        {
+            Nodes = ParseNodes(words[1..2]),
+            Amount =
+                words[2] == "hung" && kind != FaultKind.DelayLinks
+                    ? DelayedDisks.Hung.TotalMilliseconds
+                    : ParseNumber(words[2], 1, 60_000),
+        };
 
     private static IEnumerable<Fault> ParseFaults(string[] words)
     {
@@ -119,6 +127,7 @@ internal static class ScenarioFile
             "pause" => FaultKind.Pause,
             "resume" => FaultKind.Resume,
             "starve" => FaultKind.Starve,
+            "throttle" => FaultKind.Throttle,
             "relieve" => FaultKind.Relieve,
             "wipe" => FaultKind.Wipe,
             "renew" => FaultKind.Replace,
@@ -153,6 +162,12 @@ internal static class ScenarioFile
                 [
                     new Fault(FaultKind.Clock, text) { Nodes = ParseNodes(rest[..1]), Amount = ParseNumber(rest[1], -1e6, 1e6) },
                 ];
+            case "syncs" when rest.Length == 2:
+                return [ParseDelay(FaultKind.DelaySyncs, words)];
+            case "reads" when rest.Length == 2:
+                return [ParseDelay(FaultKind.DelayReads, words)];
+            case "delay" when rest.Length == 2:
+                return [ParseDelay(FaultKind.DelayLinks, words)];
             case "links":
                 var remaining = ParseArcs(rest);
                 return
@@ -166,7 +181,7 @@ internal static class ScenarioFile
                 return [new Fault(FaultKind.Cut, text) { Arcs = [.. crossingArcs] }];
             default:
                 throw new ScenarioException(
-                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, starve, relieve, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
+                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, starve, throttle, syncs, reads, delay, relieve, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
                 );
         }
     }

@@ -1,6 +1,7 @@
 // Each node runs in its own network namespace and is connected to a bridge on which this process also has an address. Network
 // faults are iptables rules that drop packets at the receiver, by source address. Clients use the address of the bridge, so
 // faults never affect the link between a client and its node.
+using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Firecloud.Lab.Faults;
@@ -25,6 +26,9 @@ internal sealed class LabNetwork : IAsyncDisposable
 
     public LabSlot Slot { get; }
 
+    /// <summary>Gets the delays of the links and disks, or null if the network has none.</summary>
+    public DelayedNetwork? Delays { get; private init; }
+
     /// <summary>Gets the reason why this machine cannot run the fault-injection tests, or null if it can.</summary>
     public static string? UnsupportedReason => Reason.Value;
 
@@ -47,7 +51,19 @@ internal sealed class LabNetwork : IAsyncDisposable
         }
     }
 
+    /// <summary>Creates a network whose links and disks have the delays of a profile.</summary>
+    /// <exception cref="SetupException">The delays could not be configured.</exception>
+    public static async Task<LabNetwork> CreateAsync(int members, DeploymentProfile profile)
+    {
+        var delays = await DelayedNetwork.CreateAsync(members, profile);
+        return new LabNetwork(delays.Slot, members) { Delays = delays };
+    }
+
     public string Address(int member) => Slot.Address(member);
+
+    /// <summary>Returns a command that runs a server on a member's host.</summary>
+    public ProcessStartInfo Wrap(int member, ProcessStartInfo command) =>
+        Delays?.Wrap(member, command) ?? Slot.InNamespace(member, command.FileName, [.. command.ArgumentList]);
 
     /// <summary>Applies the link failures and packet loss of a fault state.</summary>
     /// <param name="state">The fault state, indexed by scenario node.</param>
@@ -68,7 +84,7 @@ internal sealed class LabNetwork : IAsyncDisposable
                 })
         );
 
-    public ValueTask DisposeAsync() => Slot.DisposeAsync();
+    public ValueTask DisposeAsync() => Delays?.DisposeAsync() ?? Slot.DisposeAsync();
 
     private static async Task<string?> FindReasonAsync()
     {

@@ -71,6 +71,12 @@ internal sealed record ScenarioResult
     /// <summary>Gets the numbers of successful bank operations as text, or null if the scenario has no bank workload.</summary>
     public string? BankSummary { get; init; }
 
+    /// <summary>Gets the effect of each unhealthy node as text, or null if the scenario has no mixed workload.</summary>
+    public string? HealthSummary { get; init; }
+
+    /// <summary>Gets descriptions of the missed targets for the diagnosis and isolation of unhealthy nodes.</summary>
+    public IReadOnlyList<string> MissedHealthTargets { get; init; } = [];
+
     /// <summary>Gets descriptions of the failures other than linearizability violations.</summary>
     public required IReadOnlyList<string> Problems { get; init; }
 
@@ -91,7 +97,7 @@ internal sealed record ScenarioResult
     {
         get
         {
-            var missed = new List<string>();
+            var missed = new List<string>(MissedHealthTargets);
             foreach (var client in Clients)
             {
                 CheckTarget(client, "had no successful operation for", client.FaultGapMs, TargetMs);

@@ -2,9 +2,11 @@ using System.Globalization;
 using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Faults;
+using Firecloud.Lab.Health;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Lab.Runs;
 
@@ -18,6 +20,8 @@ namespace Firecloud.Lab.Runs;
 internal sealed class ScenarioRunner(string storeName, int members, string? outputDirectory)
 {
     private const double SlowOperationMs = 150;
+    private const string SessionReset = "Resetting the session";
+    private const string UnhealthyEvent = "F217";
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan StartTimeout = TimeSpan.FromSeconds(60);
 
@@ -37,8 +41,11 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
     /// <exception cref="TimeoutException">The nodes did not start serving before the timeout.</exception>
     public async Task<ScenarioResult> RunAsync(Scenario scenario, int seed, CancellationToken stop)
     {
-        await using var network = await LabNetwork.CreateAsync(members);
-        await using var store = LabStore.Create(storeName, network, members, Settings);
+        var hasDelays = scenario.Profile != DeploymentProfile.Local || scenario.Steps.Any(step => step.Fault.IsDelay);
+        await using var network = await (
+            hasDelays ? LabNetwork.CreateAsync(members, scenario.Profile) : LabNetwork.CreateAsync(members)
+        );
+        await using var store = LabStore.Create(storeName, network, members, Settings, scenario.Settings);
         await using var nodes = await LabNodes.StartAsync(store, scenario);
         try
         {
@@ -68,24 +75,36 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                         timeout
                     )
                     : null;
-            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout);
+            await using var health =
+                (scenario.Diagnosis is not null || scenario.SaturatingClients > 0) && store is FirecloudStore diagnosed
+                    ? await HealthTrial.CreateAsync(diagnosed, scenario, memberOfNode, timeout)
+                    : null;
+            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout)
+            {
+                // Latencies are comparable only if the machine is not saturated.
+                OperationInterval = TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 5 : 100),
+            };
             load.Start();
             await Task.Delay(WarmUp, stop);
             load.MarkScenarioStart();
             bank?.Start(seed);
-            var earlierResets = CountSessionResets(nodes);
+            health?.Start(() => load.NowUs);
+            var earlierResets = CountInLogs(nodes, SessionReset);
             using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
             var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
             var endUs = load.NowUs;
             var exitedMembers = nodes.GetExitedMembers(_ => true);
             await load.StopAsync();
+            var (healthSummary, healthProblems, missedHealthTargets) = health is null ? (null, [], []) : await health.StopAsync();
             var (acquisitions, lockViolations) = locks is null ? (0, []) : await locks.StopAsync();
             var (watchEvents, gaps, watchViolations) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
             var votes = memberOfNode.Select(p => store.Votes[p]).ToList();
             var result = Evaluate(scenario, seed, load, disk.Syncs, votes, appliedFaults, endUs, exitedMembers, memberOfNode);
-            var resets = CountSessionResets(nodes) - earlierResets;
+            var resets = CountInLogs(nodes, SessionReset) - earlierResets;
             var isOnlyStarved = scenario.Steps.Count > 0 && scenario.Steps.All(s => IsStarvation(s.Fault));
             string[] resetProblems = isOnlyStarved && resets > 0 ? [$"the starved nodes reset {resets} sessions"] : [];
+            var reports = scenario.Steps.Count == 0 ? CountInLogs(nodes, UnhealthyEvent) : 0;
+            string[] falseReports = reports > 0 ? [$"the nodes reported {reports} health problems without a fault"] : [];
             var bankCheck = bank is null ? null : await bank.StopAsync();
             return result with
             {
@@ -95,8 +114,11 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                     .. lockViolations,
                     .. watchViolations,
                     .. resetProblems,
+                    .. healthProblems,
                     .. bankCheck?.Problems ?? [],
                 ],
+                MissedHealthTargets = [.. missedHealthTargets, .. falseReports],
+                HealthSummary = healthSummary,
                 BankSummary = bankCheck?.Summary,
                 LockAcquisitions = acquisitions,
                 WatchEvents = watchEvents,
@@ -112,8 +134,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
 
     private static bool IsStarvation(Fault fault) => fault.Kind is FaultKind.Starve or FaultKind.Relieve;
 
-    private int CountSessionResets(LabNodes nodes) =>
-        Enumerable.Range(0, members).Sum(member => nodes.LogOf(member).AsSpan().Count("Resetting the session"));
+    private int CountInLogs(LabNodes nodes, string text) =>
+        Enumerable.Range(0, members).Sum(member => nodes.LogOf(member).AsSpan().Count(text));
 
     // Returns the member index of each scenario node. Scenario node 0 must be the master, so the master swaps positions with
     // member 0.

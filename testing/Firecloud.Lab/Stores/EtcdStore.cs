@@ -24,12 +24,11 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
     {
         EtcdMember[] group = [.. Enumerable.Range(0, Members).Select(i => new EtcdMember(i, PeerUrl(i), ClientUrl(i)))];
         var state = _replaced.Contains(member) ? "existing" : "new";
-        var command = Network.Slot.InNamespace(
-            member,
+        var command = Command.Program(
             "etcd",
             group[member].Arguments(group, GetDataDirectory(member), "--log-level", "warn", "--initial-cluster-state", state)
         );
-        return ServerProcess.Start(command.WithEnvironment(environment));
+        return ServerProcess.Start(Network.Wrap(member, command).WithEnvironment(environment));
     }
 
     // The etcd documentation requires a member that lost its data to be removed and then added as a new member.

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
@@ -24,20 +25,17 @@ internal sealed class FirecloudStore : LabStore
     private string _extraMemberAddress = "";
     private int _extraMemberHost;
 
-    public FirecloudStore(LabNetwork network, int members, string? settings)
+    public FirecloudStore(LabNetwork network, int members, string? settingsFile, string settings)
         : base(network, members)
     {
         Votes = members == 4 ? [2, 1, 1, 1] : [.. Enumerable.Repeat(1, members)];
+        var options = CreateOptions(network, members, settingsFile);
         _cluster = ProcessCluster.Create(
-            CreateOptions(network, members, settings) with
+            options with
             {
+                Settings = $"{settings}\n{options.Settings}",
                 Votes = Votes,
-                WrapCommand = (node, command) =>
-                    network.Slot.InNamespace(
-                        node < members ? node : _extraMemberHost,
-                        command.FileName,
-                        [.. command.ArgumentList]
-                    ),
+                WrapCommand = (node, command) => network.Wrap(node < members ? node : _extraMemberHost, command),
             }
         );
     }
@@ -66,7 +64,7 @@ internal sealed class FirecloudStore : LabStore
                 firecloud.security.protected-mode = off
                 {(settings is null ? "" : $"include \"{settings}\"")}
                 """,
-            WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),
+            WrapCommand = network.Wrap,
         };
 
     public override string GetDataDirectory(int member) => _cluster.GetDataDirectory(member);
@@ -144,6 +142,18 @@ internal sealed class FirecloudStore : LabStore
     /// <summary>Connects a library client that can use every node.</summary>
     public Task<FirecloudClient> ConnectAsync() =>
         FirecloudClient.ConnectAsync(Addresses, new FirecloudClientOptions { Secret = Secret, ConnectTimeout = ReadyTimeout });
+
+    /// <summary>Runs <c>firecloud doctor</c>, and returns the problems that it reports for a member.</summary>
+    public async Task<string> RunDoctorAsync(int member)
+    {
+        var secretFile = Path.Combine(_cluster.RootDirectory, "secret");
+        await File.WriteAllTextAsync(secretFile, Secret);
+        FileModes.Set(secretFile, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+        var result = await _cluster.RunAsync("doctor", "--json", "--secret-file", secretFile);
+        if (!result.Output.StartsWith('[') || JsonNode.Parse(result.Output) is not JsonArray findings)
+            return result.ToString();
+        return string.Join(' ', findings.Where(f => (string?)f!["address"] == Addresses[member]).Select(f => f!["problem"]));
+    }
 
     /// <summary>Returns the start information for a process that competes for the test lock.</summary>
     public ProcessStartInfo CreateLockClientStartInfo(int seed) => Clients.LockHolder.CreateStartInfo(seed, Addresses, Secret);

@@ -3,6 +3,7 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Lab.Faults;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;
@@ -19,15 +20,23 @@ internal sealed class LabNodes : IAsyncDisposable
     ];
 
     private readonly LabStore _store;
+    private readonly DeploymentProfile _profile;
     private readonly bool _usesFakeClocks;
+    private readonly bool _comparesLatencies;
     private readonly ServerProcess?[] _nodes;
     private readonly List<string> _logs = [];
     private readonly HashSet<int> _wiped = [];
     private readonly List<string> _mounts = [];
     private readonly ConcurrentDictionary<int, ProcessThrottle> _throttles = [];
 
-    private LabNodes(LabStore store, bool usesFakeClocks) =>
-        (_store, _usesFakeClocks, _nodes) = (store, usesFakeClocks, new ServerProcess?[store.Members]);
+    private LabNodes(LabStore store, Scenario scenario)
+    {
+        _store = store;
+        _profile = scenario.Profile;
+        _comparesLatencies = scenario.Diagnosis is not null;
+        _usesFakeClocks = scenario.HasFault(FaultKind.Clock);
+        _nodes = new ServerProcess?[store.Members];
+    }
 
     /// <summary>Returns the combined output of all processes that ran as the given member.</summary>
     public string LogOf(int member) =>
@@ -42,7 +51,7 @@ internal sealed class LabNodes : IAsyncDisposable
     /// <param name="scenario">The scenario, which determines whether the nodes need a size-limited disk or a fake clock.</param>
     public static async Task<LabNodes> StartAsync(LabStore store, Scenario scenario)
     {
-        var nodes = new LabNodes(store, scenario.HasFault(FaultKind.Clock));
+        var nodes = new LabNodes(store, scenario);
         try
         {
             for (var i = 0; i < store.Members; i++)
@@ -91,7 +100,19 @@ internal sealed class LabNodes : IAsyncDisposable
                 await ServerProcess.PauseAsync([_nodes[member]!], pause: false);
                 break;
             case FaultKind.Starve:
-                _throttles[member] = new ProcessThrottle(_nodes[member]!.Id);
+                _throttles[member] = ProcessThrottle.StartRandomPauses(_nodes[member]!.Id);
+                break;
+            case FaultKind.Throttle:
+                _throttles[member] = ProcessThrottle.StartQuota(_nodes[member]!.Id);
+                break;
+            case FaultKind.DelaySyncs:
+                _store.Network.Delays!.Disks.SetSyncDelay(member, TimeSpan.FromMilliseconds(fault.Amount));
+                break;
+            case FaultKind.DelayReads:
+                _store.Network.Delays!.Disks.SetReadDelay(member, TimeSpan.FromMilliseconds(fault.Amount));
+                break;
+            case FaultKind.DelayLinks:
+                _store.Network.Delays!.SetExtraDelay(member, TimeSpan.FromMilliseconds(fault.Amount));
                 break;
             case FaultKind.Relieve:
                 await RelieveAsync(member);
@@ -148,6 +169,9 @@ internal sealed class LabNodes : IAsyncDisposable
     private void Start(int member)
     {
         var environment = new Dictionary<string, string>();
+        // For their first minutes, four nodes would keep two cores busy with recompilation, which would dominate the latencies.
+        if (_comparesLatencies)
+            environment["DOTNET_TieredCompilation"] = "0";
         if (_usesFakeClocks)
         {
             var library = FakeTimeLibraryPaths.FirstOrDefault(File.Exists)
@@ -176,6 +200,11 @@ internal sealed class LabNodes : IAsyncDisposable
     {
         if (_throttles.TryRemove(member, out var throttle))
             await throttle.DisposeAsync();
+        if (_store.Network.Delays is not { } delays)
+            return;
+        delays.SetExtraDelay(member, TimeSpan.Zero);
+        delays.Disks.SetSyncDelay(member, _profile.SyncDelay);
+        delays.Disks.SetReadDelay(member, TimeSpan.Zero);
     }
 
     private async Task KillAsync(int member)

@@ -19,14 +19,14 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     /// <summary>Gets a value indicating whether the store supports increments.</summary>
     public abstract bool SupportsIncrement { get; }
 
-    protected LabNetwork Network => network;
+    public LabNetwork Network => network;
 
     /// <summary>
-    /// Creates the store with the given name, "firecloud" or "etcd". <paramref name="settings"/> is the path of an optional HOCON
-    /// file for the Firecloud nodes.
+    /// Creates the store with the given name, "firecloud" or "etcd". The optional HOCON file and the HOCON text apply to
+    /// the Firecloud nodes.
     /// </summary>
-    public static LabStore Create(string name, LabNetwork network, int members, string? settings) =>
-        name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settings);
+    public static LabStore Create(string name, LabNetwork network, int members, string? settingsFile, string settings) =>
+        name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settingsFile, settings);
 
     /// <summary>Returns the data directory of a member. Its parent directory may be a separate mount.</summary>
     public virtual string GetDataDirectory(int member) => Path.Combine(network.Slot.WorkDirectory, $"node-{member}", "data");

@@ -1,24 +1,36 @@
-using System.Globalization;
+using System.Runtime.InteropServices;
 
 namespace Firecloud.TestSupport.Processes;
 
 /// <summary>
 /// Starves a process of CPU time without loading the machine. Like a CPU quota, the throttle alternately pauses the process and
-/// lets it run, so that the process runs for a little more than a quarter of the time.
+/// lets it run.
 /// </summary>
 internal sealed class ProcessThrottle : IAsyncDisposable
 {
-    private const int MinPauseMs = 100;
-    private const int MaxPauseMs = 400;
-    private const int MinRunMs = 50;
-    private const int MaxRunMs = 150;
+    private static readonly int StopSignal = OperatingSystem.IsLinux() ? 19 : 17;
+    private static readonly int ContinueSignal = OperatingSystem.IsLinux() ? 18 : 19;
 
     private readonly Task _loop;
     private volatile bool _isStopped;
 
-    /// <summary>Starts to throttle a process.</summary>
-    /// <param name="processId">The ID of the process.</param>
-    public ProcessThrottle(int processId) => _loop = RunAsync(processId.ToString(CultureInfo.InvariantCulture));
+    private ProcessThrottle(int processId, Func<int> getPauseMs, Func<int> getRunMs) =>
+        _loop = Task.Factory.StartNew(
+            () => Run(processId, getPauseMs, getRunMs),
+            CancellationToken.None,
+            TaskCreationOptions.LongRunning,
+            TaskScheduler.Default
+        );
+
+    /// <summary>
+    /// Lets a process run for a little more than a quarter of the time. The pauses last 100 to 400 ms and are random, so that
+    /// those of different processes are not synchronized.
+    /// </summary>
+    public static ProcessThrottle StartRandomPauses(int processId) =>
+        new(processId, () => Random.Shared.Next(100, 400), () => Random.Shared.Next(50, 150));
+
+    /// <summary>Lets a process run for 20 ms of every 100 ms.</summary>
+    public static ProcessThrottle StartQuota(int processId) => new(processId, () => 80, () => 20);
 
     /// <summary>Stops throttling and leaves the process running.</summary>
     public async ValueTask DisposeAsync()
@@ -27,15 +39,17 @@ internal sealed class ProcessThrottle : IAsyncDisposable
         await _loop;
     }
 
-    // The durations are random, so that the pauses of different processes are not synchronized.
-    private async Task RunAsync(string processId)
+    private void Run(int processId, Func<int> getPauseMs, Func<int> getRunMs)
     {
         while (!_isStopped)
         {
-            await Command.RunAsync(Command.Kill("-STOP", processId));
-            await Task.Delay(Random.Shared.Next(MinPauseMs, MaxPauseMs));
-            await Command.RunAsync(Command.Kill("-CONT", processId));
-            await Task.Delay(Random.Shared.Next(MinRunMs, MaxRunMs));
+            _ = SendSignal(processId, StopSignal);
+            Thread.Sleep(getPauseMs());
+            _ = SendSignal(processId, ContinueSignal);
+            Thread.Sleep(getRunMs());
         }
     }
+
+    [DllImport("libc", EntryPoint = "kill")]
+    private static extern int SendSignal(int processId, int signal);
 }

@@ -30,8 +30,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     /// <summary>Starts the members and waits until each has completed a put.</summary>
     /// <param name="directory">The directory for the data of the members.</param>
     /// <param name="count">The number of members.</param>
-    /// <param name="slot">The network namespaces in which the members run, or null to use the loopback interface.</param>
-    public static async Task<EtcdServers> StartAsync(string directory, int count = DefaultMembers, LabSlot? slot = null)
+    /// <param name="network">The network in which the members run, or null to use the loopback interface.</param>
+    public static async Task<EtcdServers> StartAsync(string directory, int count = DefaultMembers, DelayedNetwork? network = null)
     {
         var ports = FreePorts.Tcp(2 * count);
         EtcdMember[] members =
@@ -44,8 +44,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             foreach (var member in members)
             {
                 var arguments = member.Arguments(members, Path.Combine(directory, member.Name), Flags);
-                var command = slot?.InNamespace(member.Number, "etcd", arguments) ?? Command.Program("etcd", arguments);
-                etcd._servers.Add(ServerProcess.Start(command));
+                var command = Command.Program("etcd", arguments);
+                etcd._servers.Add(ServerProcess.Start(network?.Wrap(member.Number, command) ?? command));
             }
             await Readiness.WaitAsync("etcd", etcd._servers, etcd.IsReadyAsync);
             return etcd;
@@ -57,7 +57,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
         }
 
         string Url(int member, int port) =>
-            string.Create(CultureInfo.InvariantCulture, $"http://{slot?.Address(member) ?? "127.0.0.1"}:{port}");
+            string.Create(CultureInfo.InvariantCulture, $"http://{network?.Slot.Address(member) ?? "127.0.0.1"}:{port}");
     }
 
     /// <summary>

@@ -3,18 +3,19 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using System.Text;
-using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Processes;
 
-namespace Firecloud.Bench.Latency;
+namespace Firecloud.TestSupport.Network;
 
 /// <summary>
-/// Forwards IPv4 packets between TUN devices after a fixed delay. One real-time thread waits in ppoll(2), because .NET timers
+/// Forwards IPv4 packets between TUN devices after a delay. One real-time thread waits in ppoll(2), because .NET timers
 /// have a resolution of 1 ms at best. The devices are indexed by the last byte of their address minus one. This class requires
 /// Linux.
 /// </summary>
 internal sealed class PacketDelayer : IDisposable
 {
     private const int MaxPacketBytes = 2048;
+    private const int MaxDevices = 16;
     private const int LastDestinationByte = 19;
     private const int ReadWriteNonBlockingCloseOnExec = 0x2 | 0x800 | 0x80000;
     private const nuint TunSetInterface = 0x400454CA;
@@ -24,10 +25,12 @@ internal sealed class PacketDelayer : IDisposable
 
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);
 
-    private readonly Queue<(long Received, byte[] Bytes, int Length)> _packets = [];
+    private readonly PriorityQueue<(int To, byte[] Bytes, int Length), long> _packets = new();
+    private readonly long[,] _lastDueTicks = new long[MaxDevices, MaxDevices];
+    private readonly Stopwatch _clock = Stopwatch.StartNew();
     private readonly PollEntry[] _devices;
     private readonly Thread _thread;
-    private long _delayTicks;
+    private volatile Func<int, int, TimeSpan> _getDelay = (_, _) => TimeSpan.Zero;
     private volatile bool _stopped;
 
     /// <summary>
@@ -40,12 +43,8 @@ internal sealed class PacketDelayer : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Gets or sets the one-way delay of each packet.</summary>
-    public TimeSpan Delay
-    {
-        get => TimeSpan.FromTicks(Volatile.Read(ref _delayTicks));
-        set => Volatile.Write(ref _delayTicks, value.Ticks);
-    }
+    /// <summary>Sets the function that returns the one-way delay of a packet from its source and destination devices.</summary>
+    public void SetDelay(Func<int, int, TimeSpan> getDelay) => _getDelay = getDelay;
 
     /// <summary>Creates a TUN device in the network namespace of the current thread, and returns its file descriptor.</summary>
     /// <exception cref="Win32Exception">The device could not be created.</exception>
@@ -77,10 +76,10 @@ internal sealed class PacketDelayer : IDisposable
             var timeout = new TimeSpec { Nanoseconds = (long)SendDuePackets().TotalNanoseconds };
             if (Poll(_devices, (nuint)_devices.Length, in timeout, 0) <= 0)
                 continue;
-            foreach (var device in _devices)
+            for (var device = 0; device < _devices.Length; device++)
             {
-                if (device.ReturnedEvents != 0)
-                    ReceiveAll(device.Handle);
+                if (_devices[device].ReturnedEvents != 0)
+                    ReceiveAll(device);
             }
         }
     }
@@ -88,27 +87,30 @@ internal sealed class PacketDelayer : IDisposable
     // Returns the time until the next packet is due.
     private TimeSpan SendDuePackets()
     {
-        while (_packets.TryPeek(out var packet))
+        while (_packets.TryPeek(out var packet, out var dueTicks))
         {
-            var remaining = Delay - Stopwatch.GetElapsedTime(packet.Received);
+            var remaining = TimeSpan.FromTicks(dueTicks) - _clock.Elapsed;
             if (remaining > TimeSpan.Zero)
                 return remaining < MaxWait ? remaining : MaxWait;
             _packets.Dequeue();
-            var destination = packet.Bytes[LastDestinationByte] - 1;
-            var isIPv4 = packet.Bytes[0] >> 4 == 4;
-            if (isIPv4 && (uint)destination < _devices.Length)
-                _ = Write(_devices[destination].Handle, packet.Bytes, packet.Length);
+            _ = Write(_devices[packet.To].Handle, packet.Bytes, packet.Length);
             ArrayPool<byte>.Shared.Return(packet.Bytes);
         }
         return MaxWait;
     }
 
-    private void ReceiveAll(int handle)
+    private void ReceiveAll(int from)
     {
         var bytes = ArrayPool<byte>.Shared.Rent(MaxPacketBytes);
-        while (Read(handle, bytes, MaxPacketBytes) is > 0 and var length)
+        while (Read(_devices[from].Handle, bytes, MaxPacketBytes) is > 0 and var length)
         {
-            _packets.Enqueue((Stopwatch.GetTimestamp(), bytes, (int)length));
+            var to = bytes[LastDestinationByte] - 1;
+            var isIPv4 = bytes[0] >> 4 == 4;
+            if (!isIPv4 || (uint)to >= _devices.Length)
+                continue;
+            // The packets of a link stay in order, as in a router's queue.
+            _lastDueTicks[from, to] = Math.Max(_lastDueTicks[from, to] + 1, (_clock.Elapsed + _getDelay(from, to)).Ticks);
+            _packets.Enqueue((to, bytes, (int)length), _lastDueTicks[from, to]);
             bytes = ArrayPool<byte>.Shared.Rent(MaxPacketBytes);
         }
         ArrayPool<byte>.Shared.Return(bytes);

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Firecloud.Bench.Load;
+namespace Firecloud.TestSupport.Processes;
 
 /// <summary>The C structure timespec, which holds the duration of a wait.</summary>
 [StructLayout(LayoutKind.Sequential)]
