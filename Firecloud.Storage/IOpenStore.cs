@@ -41,6 +41,9 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// </returns>
     ValueTask SyncAsync();
 
+    /// <summary>Makes the next <see cref="SyncAsync"/> write to the disk even if nothing has changed.</summary>
+    void RequestDiskProbe() { }
+
     /// <summary>
     /// Checks the disk space and performs periodic maintenance. This method must be called several times per second, even when
     /// nothing is written.

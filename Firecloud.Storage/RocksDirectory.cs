@@ -156,6 +156,9 @@ internal sealed class RocksDirectory : IDisposable
         FlushIfMuchGarbage(size, changes.GarbageBytes);
     }
 
+    /// <inheritdoc cref="SyncMarker.ProbeDisk"/>
+    public void ProbeDisk() => _syncMarker.ProbeDisk();
+
     public string? GetProperty(string name) => _db.GetProperty(name);
 
     public long GetNumericProperty(string name) =>

@@ -46,6 +46,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private Task _syncTask = Task.CompletedTask;
     private volatile Exception? _failure;
     private volatile bool _isExhausted;
+    private bool _isProbeRequested;
     private bool _disposed;
 
     /// <summary>Opens the store in a data directory, or creates a new store.</summary>
@@ -328,8 +329,9 @@ internal sealed class RocksRecordStore : IOpenStore
     /// fail.</exception>
     public ValueTask SyncAsync()
     {
-        if (EnsureUsable(_pending).IsEmpty)
+        if (EnsureUsable(_pending).IsEmpty && !_isProbeRequested)
             return new ValueTask(_syncTask);
+        _isProbeRequested = false;
         Invariant.That(_syncTask.IsCompleted); // Only one sync may be in progress at a time.
         var recycled = _syncing.Recycle();
         var changes = _pending;
@@ -338,6 +340,9 @@ internal sealed class RocksRecordStore : IOpenStore
         _syncTask = _syncThread.RunAsync(() => Write(changes));
         return new ValueTask(_syncTask);
     }
+
+    /// <inheritdoc/>
+    public void RequestDiskProbe() => _isProbeRequested = true;
 
     /// <inheritdoc/>
     /// <remarks>
@@ -475,6 +480,11 @@ internal sealed class RocksRecordStore : IOpenStore
     {
         try
         {
+            if (changes.IsEmpty)
+            {
+                _directory.ProbeDisk();
+                return;
+            }
             BeforeWrite?.Invoke();
             _directory.Write(changes);
         }

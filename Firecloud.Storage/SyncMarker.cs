@@ -64,6 +64,13 @@ internal sealed class SyncMarker : IDisposable
         Number = number;
     }
 
+    /// <summary>Rewrites the current number and syncs the file, which shows whether the disk responds.</summary>
+    public void ProbeDisk()
+    {
+        RandomAccess.Write(_file, EncodeSlot(Number), GetSlotOffset(Number));
+        RandomAccess.FlushToDisk(_file);
+    }
+
     public void Dispose() => _file.Dispose();
 
     private static long GetSlotOffset(ulong number) => (long)(number % 2) * PageBytes;

@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Another member failure could stop the cluster."
-          description: "Restore or replace the unavailable members before you perform any maintenance."
+          description: "Repair or replace the unavailable and slow members before you perform any maintenance."
       - alert: FirecloudMemberNotVoting
         expr: firecloud_member_voting == 0
         for: 5m
@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: "{{ $labels.firecloud_member }} is not voting or is unreachable from {{ $labels.instance }}."
           description: "Run 'firecloud doctor' for a diagnosis."
+      - alert: FirecloudNodeUnhealthy
+        expr: firecloud_unhealthy == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is unhealthy: {{ $labels.firecloud_problem }}."
+          description: "Run 'firecloud doctor' for the measurements and the remedy. Do not stop another member meanwhile."
       - alert: FirecloudMembershipChangeStalled
         expr: max(firecloud_members_changing) == 1
         for: 1h

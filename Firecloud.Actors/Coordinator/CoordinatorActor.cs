@@ -106,8 +106,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private long NowMs => _node.Time.MonotonicMs();
 
-    private long WallMs => _node.Time.UnixMs();
-
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
 
@@ -393,7 +391,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _lastAnnounceMs = 0;
         _membershipView = view;
         _coordinator.IsReady = view.State != NodeState.Waiting;
-        _coordinator.SetReachable(view.Usable, view.Suspected | view.WarmingUp);
+        _coordinator.SetReachable(view.Usable, view.Avoided | view.WarmingUp.Without(_node.Self));
         _coordinator.SetDiskFullMembers(view.Full);
         ReleaseStartupRequests();
     }
@@ -460,9 +458,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var now = NowMs;
         _load.Pacer.NowMs = now;
         _coordinator.Wake(now);
-        // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
-        // before the next tick.
-        _coordinator.WallMs = WallMs;
+        // Update the cluster time for every message instead of only on ticks. After a process pause, other messages are
+        // processed before the next tick.
+        _coordinator.SetTime(_node.ClusterTime);
         var isWork = message is not (Tick or Flush) && !OtherCells.IsHeartbeat(message);
         if (isWork)
             OnActivity();

@@ -75,7 +75,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private MemberSet HealthyMembers => _membershipView is { } view ? view.Usable - view.Suspected : [];
+    private MemberSet HealthyMembers => _membershipView is { } view ? view.Usable - view.Avoided : [];
 
     protected override void OnReceive(object message)
     {
@@ -154,7 +154,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private void OnConfigurationRequest(Frame frame)
     {
         var rights = _authorizer.GetRights(_node, Sender, frame);
-        var isReady = _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp;
+        var isReady =
+            _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
         var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);
         Sender.Tell(_node.Encode(configuration with { ClusterId = _node.ClusterId, Rights = rights }), Self);
     }

@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
@@ -82,29 +83,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             VotesNeeded = configuration.Votes.Quorum,
             Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
             Store = _node.Counters.Store,
-            Members =
-            [
-                .. configuration
-                    .Members.Select(
-                        (m, i) =>
-                            m == Member.Vacant
-                                ? null
-                                : new MemberStatus(
-                                    i,
-                                    m.ToString(),
-                                    configuration.Votes[i],
-                                    i == configuration.Votes.Master,
-                                    view?.Reachable.Contains(i) ?? false,
-                                    view?.Voting.Contains(i) ?? false,
-                                    view?.Full.Contains(i) ?? false,
-                                    DescribeRoute(i, transport),
-                                    transport?.Peers.Any(p => p.Member == i && p.DirectLinkUp) ?? false,
-                                    i < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[i] : 0,
-                                    GetLinkStatus(i, transport)
-                                )
-                    )
-                    .OfType<MemberStatus>(),
-            ],
+            Health = GetHealthStatus(),
+            Members = [.. configuration.Votes.AllMembers.Select(member => GetMemberStatus(member, transport))],
             UsersChecksum = _node.Settings.Access.Users.Checksum,
             ClientSecretsChecksum = UdpTransport.GetClientSecretsChecksum(_system),
             ReloadError = _node.Reloader?.Error,
@@ -118,6 +98,39 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             MemoryBytes = Environment.WorkingSet,
             ClockMs = _node.Time.UnixMs(),
             UptimeMs = _node.Time.MonotonicMs() - _startedMs,
+        };
+    }
+
+    private HealthStatus GetHealthStatus()
+    {
+        var problem = _membershipView?.Problems[_node.Self].GetName();
+        var blockedMs = Math.Max(_node.Syncs.BlockedMs, _node.Reads.BlockedMs);
+        return new HealthStatus(problem, problem is null ? null : _node.Counters.HealthDescription, blockedMs, _node.ClockSkewMs);
+    }
+
+    private MemberStatus GetMemberStatus(int member, TransportStatistics? transport)
+    {
+        var configuration = _node.Configuration;
+        var view = _membershipView;
+        var isReachable = view?.Reachable.Contains(member) ?? false;
+        var problem = isReachable ? view!.Problems[member] : HealthProblem.None;
+        return new MemberStatus(
+            member,
+            configuration.Members[member].ToString(),
+            configuration.Votes[member],
+            member == configuration.Votes.Master,
+            isReachable,
+            view?.Voting.Contains(member) ?? false,
+            view?.Full.Contains(member) ?? false,
+            DescribeRoute(member, transport),
+            transport?.Peers.Any(p => p.Member == member && p.DirectLinkUp) ?? false,
+            member < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[member] : 0,
+            GetLinkStatus(member, transport)
+        )
+        {
+            HealthProblem = problem.GetName(),
+            Slow = problem.IsSlow(),
+            Demoted = view?.Demoted.Contains(member) ?? false,
         };
     }
 

@@ -136,6 +136,17 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the clock of the node.</summary>
     internal TimeProvider Time => _context.Time;
 
+    /// <summary>Gets the time on which most members agree. It has the precision of the wall clock if that clock agrees.</summary>
+    internal DateTimeOffset ClusterNow
+    {
+        get
+        {
+            var now = Time.GetUtcNow();
+            var wallMs = now.ToUnixTimeMilliseconds();
+            return now.AddMilliseconds(_context.Clock.Read(Time.MonotonicMs(), wallMs).LatestMs - wallMs);
+        }
+    }
+
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;
 

@@ -1,9 +1,10 @@
-// This actor hosts the ClusterBootstrap and ReachabilityView state machines.
+// This actor hosts the ClusterBootstrap, ReachabilityView, HealthMonitor and ClusterClock state machines.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -16,8 +17,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Exchanges heartbeats with the other members, tracks which members are reachable and can vote, and publishes that view to the
-/// node's other actors.
+/// Exchanges heartbeats with the other members, tracks which members are reachable, healthy and able to vote, and publishes that
+/// view to the node's other actors.
 /// </summary>
 internal sealed class MembershipActor : UntypedActor, IWithTimers
 {
@@ -28,7 +29,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     /// <summary>
     /// The heartbeat interval of an idle cluster, in milliseconds. The cluster is idle if all members are reachable, all can
-    /// vote, and none is full or has written new data.
+    /// vote, and none is full, is unhealthy or has written new data.
     /// </summary>
     private const int IdleHeartbeatIntervalMs = 1000;
 
@@ -40,6 +41,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly Dictionary<Address, int> _memberByAddress = [];
     private readonly WarmingUpMembers _warmingUpMembers = new();
+    private readonly HealthSampler _healthSampler;
+    private readonly HealthMonitor _health;
+    private MemberProblems _problems;
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
     private MemberSet _immediateHeartbeatsSent;
@@ -58,6 +62,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     public MembershipActor(NodeContext node, StoreOpened store)
     {
         _node = node;
+        _healthSampler = new HealthSampler(node, PeerDirectory.For(Context.System), HeartbeatIntervalMs);
+        _health = new HealthMonitor(node.Settings.Health);
         (_reachability, _lastHeartbeats) = CreateReachabilityState();
         _bootstrap = CreateBootstrap(store);
     }
@@ -81,6 +87,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         switch (message)
         {
             case Tick:
+                AssessHealth();
                 SendHeartbeatsIfDue();
                 ResetUnresponsiveSessions();
                 break;
@@ -167,6 +174,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         for (var i = 0; i < Math.Min(previous.Members.Count, _node.Configuration.Members.Count); i++)
             if (_node.Configuration.Members[i].HasSameStore(previous.Members[i]))
                 unchangedMembers = unchangedMembers.With(i);
+        foreach (var member in (previous.Votes.AllMembers - unchangedMembers).Without(_node.Self))
+            _problems = _problems.With(member, HealthProblem.None);
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
         SendHeartbeatsIfDue();
@@ -192,18 +201,38 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         return bootstrap;
     }
 
+    private void AssessHealth()
+    {
+        UpdateClusterTime();
+        var others = (_reachability.Reachable & _bootstrap.VotingMembers).Without(_node.Self);
+        _health.Update(_healthSampler.Take(), others, _node.Configuration.Votes, NowMs);
+        _node.Counters.HealthDescription = _health.Description ?? _node.Counters.HealthDescription;
+        if (_health.Problem == _problems[_node.Self])
+            return;
+        _problems = _problems.With(_node.Self, _health.Problem);
+        if (_health.Problem.GetName() is { } name)
+            _log.Warning("F217 This node is unhealthy. {Problem} {Remedy}", _health.Description, HealthProblems.GetRemedy(name));
+        else
+            _log.Info("F218 This node is healthy again.");
+        RepeatHeartbeatResponses();
+    }
+
+    private void UpdateClusterTime()
+    {
+        var nowMs = NowMs;
+        _node.Clock.OnSample(_node.Self, _node.Time.UnixMs(), nowMs, NowMs);
+        _node.Clock.Update(_node.Configuration.Votes.AllMembers, _reachability.Reachable);
+    }
+
     // Sends heartbeats when they are due. An idle cluster sends them less often, but new writes trigger a heartbeat on the next
     // tick. Heartbeats report the last synced write, which lets the members detect a store that was rolled back to an old copy.
     private void SendHeartbeatsIfDue()
     {
         var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
         var areAllMembersVoting = (_reachability.Reachable & _bootstrap.VotingMembers) == _node.Configuration.Votes.AllMembers;
-        if (
-            areAllMembersVoting
-            && _bootstrap.DiskFullMembers.IsEmpty
-            && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs
-            && watermarks.SequenceEqual(_lastSentWatermarks)
-        )
+        var areAllMembersHealthy = _bootstrap.DiskFullMembers.IsEmpty && _health.IsSettled && _problems.Slow.IsEmpty;
+        var isIdle = areAllMembersVoting && areAllMembersHealthy && watermarks.SequenceEqual(_lastSentWatermarks);
+        if (isIdle && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs)
             return;
         SendHeartbeats();
     }
@@ -229,7 +258,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void SendHeartbeat(int member)
     {
-        var heartbeat = _bootstrap.CreateHeartbeat() with { Revision = _node.Record.Revision };
+        var heartbeat = _bootstrap.CreateHeartbeat() with { Revision = _node.Record.Revision, SentMs = NowMs };
         _node.Peers[member].Membership.Tell(_node.EncodeWithoutClusterId(heartbeat), Self);
         _reachability.OnRequestSent(member, NowMs);
     }
@@ -247,9 +276,38 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void RespondToHeartbeat(Firecloud.Protocol.Messages.Heartbeat heartbeat)
     {
         _lastHeartbeats[heartbeat.From] = heartbeat;
-        _node
-            .Peers[heartbeat.From]
-            .Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
+        var response = _bootstrap.OnHeartbeat(heartbeat) with
+        {
+            HeartbeatSentMs = heartbeat.SentMs,
+            WallMs = _node.Time.UnixMs(),
+            Problem = _health.Problem,
+            Delays = _health.Delays,
+        };
+        _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(response), ActorRefs.NoSender);
+    }
+
+    // Responds to the most recent heartbeats again, so that the other members learn of a change immediately.
+    private void RepeatHeartbeatResponses()
+    {
+        foreach (var heartbeat in _lastHeartbeats)
+        {
+            if (heartbeat is not null)
+                RespondToHeartbeat(heartbeat);
+        }
+    }
+
+    private void OnHeartbeatResponse(HeartbeatResponse response)
+    {
+        var nowMs = NowMs;
+        _reachability.OnResponseReceived(response.From);
+        _bootstrap.OnHeartbeatResponse(response);
+        _problems = _problems.With(response.From, response.Problem);
+        _health.OnHeartbeatResponse(response.From, response.Delays, nowMs - response.HeartbeatSentMs);
+        // The cluster time must include this member's clock before the member counts towards a quorum.
+        _node.Clock.OnSample(response.From, response.WallMs, response.HeartbeatSentMs, nowMs);
+        UpdateClusterTime();
+        if (_bootstrap.StaleStoreReason is { } reason)
+            _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
     }
 
     // Handles a frame from a different epoch. If the sender is behind this node, sends it the local configuration. If the sender
@@ -298,11 +356,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 JoinHeartbeatRound();
                 break;
             case HeartbeatResponse response when response.From != _node.Self:
-                _reachability.OnResponseReceived(response.From);
-                _bootstrap.OnHeartbeatResponse(response);
-                if (_bootstrap.StaleStoreReason is not { } reason)
-                    break;
-                _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
+                OnHeartbeatResponse(response);
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -358,6 +412,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     {
         var reason = _bootstrap.GetNotVotingReason(_node.GetMemberAddress);
         var usable = _reachability.Reachable & _bootstrap.VotingMembers;
+        var votes = _node.Configuration.Votes;
+        var demoted = _problems.SelectDemoted(usable - _reachability.Suspected, votes);
         var view = new MembershipViewChanged(
             _reachability.Reachable,
             _reachability.Suspected,
@@ -372,18 +428,15 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         )
         {
             Declaring = _bootstrap.DeclaringMembers,
-            WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected, _node.Configuration.Votes, NowMs),
+            WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected | demoted, votes, NowMs),
+            Problems = _problems,
+            Demoted = demoted,
         };
         if (view == _lastView && _isViewPublished)
             return;
         _isViewPublished = true;
         if (view.State == NodeState.Voting && _lastView?.State is not NodeState.Voting)
-        {
-            // Respond to the most recent heartbeats again, so that the other members learn immediately that this node can vote.
-            foreach (var heartbeat in _lastHeartbeats)
-                if (heartbeat is not null)
-                    RespondToHeartbeat(heartbeat);
-        }
+            RepeatHeartbeatResponses();
         LogViewChanges(view);
         _node.ClusterId = view.ClusterId;
         _lastView = view;
@@ -403,6 +456,14 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 _log.Info("F204 This node is an initial member of cluster {ClusterId:x}.", view.ClusterId);
             else
                 _log.Warning("F205 {Reason}", view.NotVotingReason);
+        }
+        foreach (var member in view.Demoted - (_lastView?.Demoted ?? []))
+        {
+            _log.Info(
+                "F219 {Member} is demoted because of a {Problem}. It owns no shards until it is healthy or a quorum needs it.",
+                _node.GetMemberAddress(member),
+                view.Problems[member].GetName()
+            );
         }
         var previouslyReachable = _lastView?.Reachable ?? [_node.Self];
         for (var i = 0; i < _node.Peers.Count; i++)

@@ -47,6 +47,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 {
     private const int BusyAntiEntropyIntervalMs = 60;
     private const int TickMs = 20;
+    private const int DiskProbeIntervalMs = 1000;
 
     // The tick interval of an idle replica. It equals the interval of the periodic checks for expired keys and free disk space.
     private const int IdleTickMs = SharedTimer.TickMs;
@@ -66,6 +67,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private AdaptiveTicker _ticker = null!;
     private bool _hasFailed;
     private bool _isFlushScheduled;
+    private long _lastSyncMs;
 
     public ReplicaActor(NodeContext node, Func<IOpenStore> openStore)
     {
@@ -109,6 +111,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             (message as StoreQuery)?.Completed(null);
             return;
         }
+        var isOnDisk = _node.Settings.Storage.IsOnDisk;
+        if (isOnDisk)
+            _node.Reads.OnStarted(NowMs);
         try
         {
             Dispatch(message);
@@ -116,6 +121,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         catch (Exception e) when (StoreFailedException.FromException(e, _node.Settings.Storage.DataDirectory) is { } failure)
         {
             Fail(failure);
+        }
+        finally
+        {
+            if (isOnDisk)
+                _node.Reads.OnEnded(NowMs);
         }
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
@@ -231,13 +241,17 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         var store = _store;
         var self = Self;
+        var node = _node;
         var startTimestamp = Stopwatch.GetTimestamp();
+        _lastSyncMs = NowMs;
+        node.Syncs.OnStarted(_lastSyncMs);
         // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
         _ = sync.AsTask()
             .ContinueWith(
                 syncTask =>
                 {
                     var elapsed = Stopwatch.GetElapsedTime(startTimestamp);
+                    node.Syncs.OnEnded(node.Time.MonotonicMs());
                     if (syncTask.IsCompletedSuccessfully)
                         messages.ForEach(Send);
                     NodeTelemetry.RecordSync(elapsed);
@@ -312,6 +326,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             ClusterId = membership.ClusterId,
             DeclaredClusterId = _node.DeclaredClusterId,
             InitialStoreIds = membership.InitialStoreIds,
+            Demoted = membership.Demoted,
         };
         _replica.SetView(view, NowMs);
         // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
@@ -340,12 +355,26 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         var now = NowMs;
         _diskSpace.OnTick(now);
-        _replica.OnTick(now, _node.Time.UnixMs());
-        _reporter.OnTick(_node.Time.UnixMs());
+        ProbeIdleDisk(now);
+        _replica.IsSyncStalled = _node.Syncs.IsStalled;
+        var wallMs = _node.ClusterTime.EarliestMs;
+        _replica.OnTick(now, wallMs);
+        _reporter.OnTick(wallMs);
         if (_reporter.TakeRecoveryProgress(_node) is { } progress)
             _parent.Tell(progress, Self);
         // All other periodic work can run at the idle interval.
         _ticker.IsBusy = IsRecoveringOrRepairing;
+    }
+
+    // Without writes, a stalled disk would go unnoticed until a quorum needs it.
+    private void ProbeIdleDisk(long nowMs)
+    {
+        var canProbe = _node.Settings.Storage.IsOnDisk && _replica.CanVote && !_replica.DiskSpace.IsFull;
+        if (!canProbe || nowMs - _lastSyncMs < DiskProbeIntervalMs)
+            return;
+        _lastSyncMs = nowMs;
+        _store.RequestDiskProbe();
+        _replica.RequestSync();
     }
 
     // A failed write or sync is never retried, because the written data may be lost. The node stops voting, and responses that
@@ -363,7 +392,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             IsBusy = true,
         };
-        BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
+        // Requests would accumulate without a limit while a read blocks this actor. Their senders retransmit them.
+        var reads = _node.Reads;
+        BlockingActorMailbox.SetFilters(Context, CanRunWithoutDiskAccess, message =>
+            reads.IsStalled && message is Frame or ReplicaRequest or RangePageRequest or ChangesRequest
+        );
         _diskSpace.Check();
         var self = Self;
         _store.StartScrub(_replica.Pacer, error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));

@@ -43,7 +43,7 @@ internal sealed class TransferAuthorizer(
             return false;
         // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
         if (request.ClusterId == node.Configuration.GetClusterId(node.ClusterId))
-            replica.OnSnapshotRequest(request, node.Time.MonotonicMs(), node.Time.UnixMs(), Respond);
+            replica.OnSnapshotRequest(request, node.Time.MonotonicMs(), node.ClusterTime.EarliestMs, Respond);
         else
             Respond(new(IsDone: false));
         return true;

@@ -5,9 +5,11 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
@@ -44,7 +46,8 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 /// </summary>
 /// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
-internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
+/// <param name="maxClockSkewMs">The largest error at which the node uses its own wall clock, in milliseconds.</param>
+internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, long maxClockSkewMs)
 {
     private readonly ManualResetEventSlim _hasPeerResolver = new();
     private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
@@ -76,6 +79,12 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     public LargeValueSizes LargeValues { get; } = new();
 
     public TimeProvider Time => time;
+
+    public ClusterClock Clock { get; } = new(maxClockSkewMs, Rules.Protocol);
+
+    public OperationWatchdog Syncs { get; } = new();
+
+    public OperationWatchdog Reads { get; } = new();
 
     /// <summary>Sets the function that finds the actors of all members. Call this method only once.</summary>
     public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver)
@@ -129,7 +138,7 @@ internal sealed class NodeContext
             settings,
             record ?? new ConfigurationRecord(settings.Configuration),
             boot,
-            new SharedNodeState(log, time) { DeclaredClusterId = settings.DeclaredClusterId }
+            new SharedNodeState(log, time, settings.Health.MaxClockSkewMs) { DeclaredClusterId = settings.DeclaredClusterId }
         ) { }
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
@@ -188,6 +197,21 @@ internal sealed class NodeContext
 
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
     public TimeProvider Time => _shared.Time;
+
+    /// <summary>Gets the source of <see cref="ClusterTime"/>, which only the membership actor updates.</summary>
+    public ClusterClock Clock => _shared.Clock;
+
+    /// <summary>Gets the time on which most members agree. Expirations must use this time instead of the wall clock.</summary>
+    public ClusterTime ClusterTime => Clock.Read(Time.MonotonicMs(), Time.UnixMs());
+
+    /// <inheritdoc cref="ClusterClock.GetSkewMs" path="/summary"/>
+    public long ClockSkewMs => Clock.GetSkewMs(Time.MonotonicMs(), Time.UnixMs());
+
+    /// <summary>Gets the watchdog for the syncs of the store.</summary>
+    public OperationWatchdog Syncs => _shared.Syncs;
+
+    /// <summary>Gets the watchdog for the replica's handling of a message, which blocks while it reads from the disk.</summary>
+    public OperationWatchdog Reads => _shared.Reads;
 
     /// <summary>Gets the actors of each member, by member index. The entry for this node holds local references.</summary>
     public IReadOnlyList<Peer> Peers => _peers.Value;

@@ -144,6 +144,9 @@ internal sealed class NodeCounters
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }
 
+    /// <summary>Gets the description of the node's latest health problem, with its current measurements.</summary>
+    public string? HealthDescription { get; internal set; }
+
     /// <summary>Gets the expiry times of the node's TLS files, or null if no listener uses TLS.</summary>
     public TlsStatus? Tls { get; internal set; }
 

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
@@ -47,6 +48,15 @@ internal sealed record MembershipViewChanged(
     /// up.
     /// </summary>
     public MemberSet WarmingUp { get; init; }
+
+    /// <summary>Gets the health problem that each member last reported.</summary>
+    public MemberProblems Problems { get; init; }
+
+    /// <summary>Gets the slow members that no quorum needs, which can include this node.</summary>
+    public MemberSet Demoted { get; init; }
+
+    /// <summary>Gets the members that requests avoid, because they are suspected or demoted.</summary>
+    public MemberSet Avoided => Suspected | Demoted;
 }
 
 /// <summary>

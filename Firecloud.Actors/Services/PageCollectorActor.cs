@@ -93,7 +93,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 Start(_fullScan);
                 break;
             case MembershipViewChanged view:
-                _responsive = view.Usable - view.Suspected - view.WarmingUp;
+                _responsive = view.Usable - view.Avoided - view.WarmingUp;
                 _full = view.Full;
                 break;
             case ConfigurationInstalled installed:

@@ -65,7 +65,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
                 OnFrame(frame, now);
                 break;
             case MembershipViewChanged view:
-                _router.Home.Outbox.SetView(view.Reachable, view.Suspected, now);
+                _router.Home.Outbox.SetView(view.Reachable, view.Avoided, now);
                 break;
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);

@@ -70,7 +70,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
             case RangePage page:
-                _reader.OnPage(page, now, _node.Time.UnixMs());
+                _reader.OnPage(page, now, _node.ClusterTime.EarliestMs);
                 break;
             case Frame frame:
                 OnFrame(frame, now);
@@ -80,7 +80,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 break;
             case MembershipViewChanged view:
                 if (view.Epoch == _node.Configuration.Epoch)
-                    _reader.SetView(view.Usable, view.Suspected, now);
+                    _reader.SetView(view.Usable, view.Avoided, now);
                 break;
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
@@ -88,7 +88,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 break;
             case Tick:
                 _isTicking = false;
-                _reader.OnTick(now, _node.Time.UnixMs());
+                _reader.OnTick(now, _node.ClusterTime.EarliestMs);
                 _cells.OnTick(now);
                 break;
             default:
@@ -108,7 +108,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         )
             _node.Counters.CountBadFrame();
         else if (message is RangePage page)
-            _reader.OnPage(page, now, _node.Time.UnixMs());
+            _reader.OnPage(page, now, _node.ClusterTime.EarliestMs);
         else if (message is CellRangeRequest request)
             _reader.OnCellRequest(request, new ReplyTarget(Sender), new Flow(request.Principal), now);
         else if (message is CellRangeResponse response)

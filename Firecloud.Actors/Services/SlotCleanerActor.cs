@@ -50,7 +50,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         switch (message)
         {
             case MembershipViewChanged view:
-                var responsive = view.Usable - view.Suspected;
+                var responsive = view.Usable - view.Avoided;
                 _isResponsible = responsive.Contains(node.Self) && !Enumerable.Range(0, node.Self).Any(responsive.Contains);
                 break;
             case Frame frame when node.TryDecode(frame, out var request) && request is CleanupRequest:

@@ -4,6 +4,7 @@ using System.Text;
 using Akka.Configuration;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
 
@@ -57,6 +58,10 @@ internal sealed class NodeSettings
         MaxGateways = reader.ReadInt("advanced.coordinator.max-gateways", 16, 10_000_000);
         FrameSize = reader.ReadBytes("advanced.frame-size", 1024, 1 << 20);
         AntiEntropyIntervalMs = reader.ReadMilliseconds("advanced.anti-entropy-interval", 20, 3_600_000);
+        Health = new HealthLimits(
+            UnlimitedIfZero(reader.ReadMilliseconds("advanced.health.slow-margin", 0, 10_000)),
+            UnlimitedIfZero(reader.ReadMilliseconds("advanced.health.max-clock-skew", 0, 3_600_000))
+        );
         bool? kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
         LogFormat = reader.ReadChoice<LogFormat>("log-format", "auto, text or json");
         Resp = new RespSettings(reader);
@@ -66,6 +71,8 @@ internal sealed class NodeSettings
         var hasUserList = SettingTypes.Find(config, "firecloud.security.users") is not null;
         Security = new SecuritySettings(reader.GetSection("security"), hasUserList);
         Access = new AccessPolicy(kv739, hasSecret: Secrets.GetEntries(config).Count > 0, Security);
+
+        static long UnlimitedIfZero(long ms) => ms == 0 ? long.MaxValue : ms;
     }
 
     /// <summary>
@@ -117,6 +124,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
     public int AntiEntropyIntervalMs { get; }
+
+    /// <summary>Gets the thresholds above which the node is unhealthy.</summary>
+    public HealthLimits Health { get; }
 
     /// <summary>Gets the format of the log output.</summary>
     public LogFormat LogFormat { get; }

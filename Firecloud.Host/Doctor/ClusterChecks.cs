@@ -1,5 +1,6 @@
 using System.Globalization;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Health;
 
 namespace Firecloud.Host.Doctor;
 
@@ -145,6 +146,8 @@ internal static class ClusterChecks
                     : "Check the end of the node's log, and see docs/operations/runbook.md."
             );
         }
+        if (status.Health is { Problem: { } problem, Description: { } description })
+            yield return new Finding(node.Node, description, HealthProblems.GetRemedy(problem));
         if (status.Store is { Full: true } fullStore)
             yield return new Finding(
                 node.Node,
@@ -289,11 +292,14 @@ internal static class ClusterChecks
         }
     }
 
-    // Reports nodes whose clock differs from the local clock. To allow for network delay, a node's clock counts as skewed only
-    // if the time that it reports is before the status request was sent or after the response arrived.
+    // Reports nodes whose clock differs from the local clock, because the members cannot detect an error that they share. To
+    // allow for network delay, a node's clock counts as skewed only if the time that it reports is before the status request was
+    // sent or after the response arrived.
     private static IEnumerable<Finding> FindClockSkew(List<NodeProbeResult> nodes)
     {
-        foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))
+        foreach (
+            var node in nodes.Where(n => n.Status!.ClockMs > 0 && n.Status.Health.Problem != HealthProblem.ClockSkew.GetName())
+        )
         {
             var clockMs = node.Status!.ClockMs;
             var skewMs =

@@ -46,9 +46,9 @@ internal static class CommandsMarkdown
         - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. The limits of a transaction then apply to the
           pipeline. If you do not need atomicity, a plain pipeline is faster (in Python, use `pipeline(transaction=False)`).
         - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).
-        - **Expiration.** The clock of the node that owns a key determines when the key expires, and relative times are measured by that clock too.
-          The clocks of the client and of the node that receives the command do not affect expiration, but TTL and PTTL compute the remaining time
-          with the receiving node's clock. An expired key never reappears (see expiration in [Replication protocol](../internals/protocol.md)). Setting or removing an
+        - **Expiration.** The time on which most members agree determines when a key expires, and relative times are measured from that time too.
+          The client's clock does not affect expiration.
+          An expired key never reappears (see expiration in [Replication protocol](../internals/protocol.md)). Setting or removing an
           expiration is a write and gives the key a new version.
         - **Locks.** FIRECLOUD.LOCK returns a *fencing token*, a string of 58 characters. In ordinal (bytewise) order, the token is greater than every
           earlier token for that lock, even if the lock was released or expired in between. A holder that is paused for longer than its lease does not

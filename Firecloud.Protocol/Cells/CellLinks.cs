@@ -145,7 +145,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
                     gateway.OnReply(link.Route, member, reply);
                     ObserveBallot(link, member, reply.Ballot);
                 }
-                if (batch.HasMovedKeys)
+                if (batch.IndicatesOutdatedRoute)
                     SendHeartbeat(link, member);
                 break;
             case AnnouncementBatch batch when batch.From == member && isTrusted:

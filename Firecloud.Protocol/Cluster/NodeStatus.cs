@@ -35,7 +35,26 @@ internal sealed record MemberStatus(
     bool DirectLinkUp,
     int DifferingShards,
     LinkStatus? Link
-);
+)
+{
+    /// <summary>Gets the name of the health problem that the member last reported, or null if there is none.</summary>
+    public string? HealthProblem { get; init; }
+
+    /// <summary>Gets a value indicating whether the member's health problem delays its responses.</summary>
+    public bool Slow { get; init; }
+
+    /// <summary>Gets a value indicating whether the member is slow and no quorum needs it, so it owns no shards.</summary>
+    public bool Demoted { get; init; }
+}
+
+/// <summary>The health of the reporting node.</summary>
+/// <param name="Problem">The name of the node's problem, such as "slow disk", or null if the node is healthy.</param>
+/// <param name="Description">A sentence that describes the problem with its measurements, or null.</param>
+/// <param name="DiskBlockedMs">The time for which the current sync or read has been running, in milliseconds.</param>
+/// <param name="ClockSkewMs">
+/// How far the node's wall clock may be ahead of the cluster time, or behind it if negative, in milliseconds.
+/// </param>
+internal readonly record struct HealthStatus(string? Problem, string? Description, long DiskBlockedMs, long ClockSkewMs);
 
 /// <summary>The transport counters for the link to one member, summed over all sessions.</summary>
 /// <param name="RoundTripMicros">The smoothed round-trip time in microseconds, or 0 before the first measurement.</param>
@@ -202,6 +221,9 @@ internal sealed record NodeStatus
     /// <summary>Gets a value indicating whether this node can currently serve requests.</summary>
     public required bool Serving { get; init; }
 
+    /// <summary>Gets the health of this node.</summary>
+    public HealthStatus Health { get; init; }
+
     /// <summary>Gets the status of the node's record store.</summary>
     public StoreStatus? Store { get; init; }
 
@@ -239,6 +261,16 @@ internal sealed record NodeStatus
 
     /// <summary>Gets the time since the node started, in milliseconds.</summary>
     public long UptimeMs { get; init; }
+
+    /// <summary>
+    /// Returns the votes that the healthy members would have beyond a quorum after the peer with the most votes has failed.
+    /// </summary>
+    public int GetSpareVotes()
+    {
+        var healthy = Members.Where(member => member is { Reachable: true, Voting: true, Slow: false }).ToList();
+        var largestPeer = healthy.Where(member => member.Node != Node).Max(member => (int?)member.Votes) ?? 0;
+        return healthy.Sum(member => member.Votes) - VotesNeeded - largestPeer;
+    }
 
     /// <summary>Returns a human-readable progress message for each entry in <see cref="Streams"/>.</summary>
     public IEnumerable<string> DescribeStreams() => Streams.Select(stream => stream.Describe(Address));

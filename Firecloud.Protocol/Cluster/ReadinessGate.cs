@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Health;
+
 namespace Firecloud.Protocol.Cluster;
 
 /// <summary>Decides whether a node is ready, which means that a rolling restart may stop the next node.</summary>
@@ -19,6 +21,10 @@ internal sealed class ReadinessGate
             return $"The node does not vote (state: {status.State}). {reason}".TrimEnd();
         if (status.SuspensionReason is { } suspension)
             return suspension;
+        // A slow node remains ready while the quorum needs it, because the other nodes would not be faster.
+        var isDemoted = status.Members.Any(member => member.Node == status.Node && member.Demoted);
+        if (isDemoted || status.Health.Problem == HealthProblem.StalledDisk.GetName())
+            return status.Health.Description;
         // Wait for all members. A bare quorum is not enough, because a rolling restart may stop one of its members next.
         if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))
             _hasConnected = true;

@@ -9,6 +9,7 @@ using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -255,8 +256,8 @@ internal sealed class Coordinator
     /// </summary>
     /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
     /// <param name="suspected">
-    /// The members that have recently stopped responding. Requests avoid these members, but their votes still
-    /// count.
+    /// The members that have recently stopped responding or are demoted. Requests avoid these members, but their votes still
+    /// count. If the set contains the local member, this coordinator gives up its shards and takes no others.
     /// </param>
     public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
@@ -271,10 +272,11 @@ internal sealed class Coordinator
     /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
     public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
 
-    /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
-    public long WallMs
+    /// <summary>Sets the cluster time, which is used only for expirations.</summary>
+    public void SetTime(ClusterTime time)
     {
-        set => _context.WallMs = value;
+        _context.WallMs = time.EarliestMs;
+        _context.ClockUncertaintyMs = time.LatestMs - time.EarliestMs;
     }
 
     /// <summary>
@@ -339,7 +341,7 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
-        _resolver.Resolve(_context.LockWaits.Overdue, _context.WallMs);
+        _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);
         _clientRequests.StartWaiting(_context.NowMs);
@@ -385,7 +387,9 @@ internal sealed class Coordinator
 
     private void Start(RemoteRequest remote)
     {
-        if (IsReady)
+        // A demoted node sends a gateway to the other members, unless the gateway may be unable to reach them.
+        var hasAlternative = _context.Reachability.IsDemoted && (remote.Request.Mode & RequestMode.Forward) == 0;
+        if (IsReady && !hasAlternative)
             _admission.Submit(remote);
         else
             Proposer.Refuse(remote.Request, remote);
@@ -419,6 +423,8 @@ internal sealed class Coordinator
         var responsive = _context.Reachability.Responsive;
         var mustForward = remote.IsForwardable && reply.Status == ReplyStatus.Redirect;
         var owner = mustForward ? _configuration.GetOwner(reply.Shard, reply.Ballot, responsive) : -1;
+        if (mustForward && _context.Reachability.IsDemoted && !responsive.Contains(owner))
+            owner = _configuration.GetPreferredOwner(reply.Shard, responsive);
         if (owner < 0 || !responsive.Contains(owner))
         {
             _clientRequests.Release(remote);

@@ -65,9 +65,7 @@ internal sealed class Proposer
     /// immediately refuses the requests that have not written anything.
     /// </summary>
     /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">
-    /// The reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
-    /// </param>
+    /// <param name="suspected">The members that requests avoid. See <see cref="Coordinator.SetReachable"/>.</param>
     public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         var reconnected = Reachability.Update(members, suspected);
@@ -76,6 +74,8 @@ internal sealed class Proposer
         Calls.HedgedReads.Window.Clear();
         if (!Reachability.HasQuorum)
             OnQuorumLost();
+        else if (Reachability.IsDemoted)
+            StepDownAll();
         Calls.HedgedReads.Hedge();
         if (reconnected.IsEmpty)
             return;

@@ -75,7 +75,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     {
         if (Configuration.Votes.IsQuorum(Reachable) && !Configuration.Votes.IsQuorum(members))
             QuorumLostMs = nowMs;
-        var responsive = members - suspected.Without(self);
+        var responsive = members - suspected;
         Reachable = members;
         Responsive = responsive.IsEmpty ? members : responsive;
         foreach (var window in _windows)

@@ -70,7 +70,7 @@ internal sealed record ConfigurationRequest;
 /// <param name="Configuration">The configuration of the responder's cell.</param>
 /// <param name="Limits">The maximum key and value sizes.</param>
 /// <param name="Ready">
-/// True if the responder can vote. Clients prefer such members to members that are starting or recovering.
+/// True if the responder can vote and is not demoted. Clients prefer such members.
 /// </param>
 internal sealed record ConfigurationReply(int From, Configuration Configuration, SizeLimits Limits, bool Ready)
 {

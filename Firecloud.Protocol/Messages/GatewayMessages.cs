@@ -309,16 +309,16 @@ internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<R
 internal sealed record ReplyBatch(int From, IReadOnlyList<Reply> Replies)
 {
     /// <summary>
-    /// Gets a value indicating whether any reply reports a moved shard, in which case the gateway should request the sender's
-    /// cluster map.
+    /// Gets a value indicating whether any reply reports a moved shard or a node that is not ready. The gateway should then
+    /// request the sender's state and cluster map.
     /// </summary>
-    public bool HasMovedKeys
+    public bool IndicatesOutdatedRoute
     {
         get
         {
             for (var i = 0; i < Replies.Count; i++)
             {
-                if (Replies[i].Status == ReplyStatus.Moved)
+                if (Replies[i].Status is ReplyStatus.Moved or ReplyStatus.NotReady)
                     return true;
             }
             return false;

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Messages;
@@ -17,6 +18,9 @@ internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
 
     /// <summary>Gets the latest write batch that each member is known to have synced to disk, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> StoreWatermarks { get; init; } = [];
+
+    /// <summary>Gets the time of the sender's monotonic clock in milliseconds, which the response echoes.</summary>
+    public long SentMs { get; init; }
 }
 
 /// <summary>Identifies the latest write batch that a member's store is known to have synced.</summary>
@@ -73,4 +77,15 @@ internal sealed record HeartbeatResponse(
     /// cluster bootstrap only on an explicit operator command.
     /// </summary>
     public bool ReplacesLostStore { get; init; }
+
+    /// <summary>Gets the <see cref="Heartbeat.SentMs"/> of the heartbeat that this message responds to.</summary>
+    public long HeartbeatSentMs { get; init; }
+
+    /// <summary>Gets the time of the responder's wall clock, in Unix milliseconds.</summary>
+    public long WallMs { get; init; }
+
+    /// <summary>Gets the responder's assessment of its own health.</summary>
+    public HealthProblem Problem { get; init; }
+
+    public MemberDelays Delays { get; init; }
 }

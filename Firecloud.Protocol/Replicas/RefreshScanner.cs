@@ -48,6 +48,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     ];
     private Configuration _configuration = null!;
     private MemberSet _usable;
+    private MemberSet _owners;
     private bool _ownsShards;
     private bool _hasSealedShards;
     private ulong _lastId;
@@ -60,6 +61,9 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// </summary>
     public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; set; } = [];
 
+    /// <inheritdoc cref="ReplicaView.Demoted"/>
+    public MemberSet Demoted { get; set; }
+
     /// <summary>Returns how long the oldest expired value or overdue lock has been waiting, excluding the grace period.</summary>
     public static long GetLagMs(IRecordStore store, long wallMs) =>
         store.GetDueKeys(wallMs - GraceMs, 1) is [var oldest] ? wallMs - GraceMs - oldest.At : 0;
@@ -68,10 +72,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// <param name="configuration">The installed configuration.</param>
     /// <param name="usable">The members that are reachable and voting.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds. It only selects candidates.</param>
+    /// <param name="wallMs">The cluster time, in Unix milliseconds. It only selects candidates.</param>
     public void OnTick(Configuration configuration, MemberSet usable, long nowMs, long wallMs)
     {
-        var mayHaveNewOwners = configuration.Epoch != _configuration?.Epoch || usable != _usable;
+        var mayHaveNewOwners = configuration.Epoch != _configuration?.Epoch || usable != _usable || usable - Demoted != _owners;
         var hasClockGoneBack = wallMs < _wallMs - GraceMs;
         if (mayHaveNewOwners || hasClockGoneBack)
             Restart(configuration, usable);
@@ -111,9 +115,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     {
         _configuration = configuration;
         _usable = usable;
+        _owners = usable - Demoted;
         int[] owned =
         [
-            .. Enumerable.Range(0, configuration.Shards).Where(s => configuration.GetPreferredOwner(s, usable) == self),
+            .. Enumerable.Range(0, configuration.Shards).Where(s => configuration.GetPreferredOwner(s, _owners) == self),
         ];
         _ownsShards = owned.Length > 0;
         _hasSealedShards = owned.Any(shard => configuration.GetRole(shard) == ShardRole.Exporting);
@@ -261,7 +266,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         }
     }
 
-    private int GetOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _usable);
+    private int GetOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _owners);
 
     private sealed class Scan(RefreshScan kind)
     {

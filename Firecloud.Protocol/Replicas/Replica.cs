@@ -48,6 +48,7 @@ internal sealed class Replica
     private bool _hasVoted;
     private uint _minVotingEpoch;
     private bool _isSyncing;
+    private bool _isSyncRequested;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -86,6 +87,12 @@ internal sealed class Replica
 
     /// <summary>Gets or sets the disk space status that the hosting actor last measured.</summary>
     public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the running sync does not return. The replica then drops the work that would wait
+    /// for the next sync, so that its memory does not grow. The senders retransmit that work, as after a packet loss.
+    /// </summary>
+    public bool IsSyncStalled { get; set; }
 
     /// <summary>
     /// Gets a value indicating whether the replica may vote. This requires that the node is in the voting state, is still a
@@ -137,7 +144,7 @@ internal sealed class Replica
 
     private bool HasWorkToFlush => !_immediate.IsEmpty || _pageQueue.HasWork || MustStartSync || HasDueBulkStep;
 
-    private bool MustStartSync => !_isSyncing && MustSync;
+    private bool MustStartSync => !_isSyncing && (MustSync || _isSyncRequested);
 
     private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedBulkChanges || _pendingConfiguration is not null || HasDueChanges;
 
@@ -164,7 +171,8 @@ internal sealed class Replica
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
-        ExecuteAndRespond(afterSync, _afterSync);
+        if (!IsSyncStalled)
+            ExecuteAndRespond(afterSync, _afterSync);
     }
 
     private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
@@ -199,6 +207,7 @@ internal sealed class Replica
         if (!_output.MustSync)
             return _output;
         _isSyncing = true;
+        _isSyncRequested = false;
         _bulk.OnSyncStarted();
         _syncingConfiguration = _pendingConfiguration;
         _pendingConfiguration = null;
@@ -208,12 +217,16 @@ internal sealed class Replica
         return _output;
     }
 
+    /// <summary>Makes <see cref="Flush"/> request a sync even if nothing has changed.</summary>
+    public void RequestSync() => _isSyncRequested = true;
+
     /// <summary>
     /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
     /// </summary>
     public void OnSynced()
     {
         _isSyncing = false;
+        IsSyncStalled = false;
         _bulk.OnSynced();
         if (_syncingConfiguration is { } record)
             InstallConfiguration(record);
@@ -310,7 +323,9 @@ internal sealed class Replica
     /// </summary>
     public void OnSnapshotRequest(SnapshotRequest request, long nowMs, long wallMs, Action<SnapshotResponse> respond)
     {
-        var state = new SnapshotResponse(CanVote && !_configuration.Placement.IsSuspended)
+        // A demoted replica stays out of new snapshots, because all replicas pause until the slowest one has responded.
+        var isAvoided = request.Step == SnapshotStep.Probe && _view.Demoted.Contains(_self);
+        var state = new SnapshotResponse(CanVote && !isAvoided && !_configuration.Placement.IsSuspended)
         {
             Configuration = _configuration,
             WallMs = wallMs,
@@ -372,6 +387,7 @@ internal sealed class Replica
     {
         var couldVote = CanVote;
         _view = view;
+        _refreshScanner.Demoted = view.Demoted;
         _nowMs = nowMs;
         _hasVoted |= CanVote;
         if (!couldVote && CanVote)
@@ -401,10 +417,12 @@ internal sealed class Replica
     /// Runs the replica's periodic work, such as retries, anti-entropy, and the scans for old tombstones and expired values.
     /// </summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="wallMs">The node's wall-clock time, in milliseconds since the Unix epoch.</param>
+    /// <param name="wallMs">The cluster time, in Unix milliseconds.</param>
     public void OnTick(long nowMs, long wallMs)
     {
         _nowMs = nowMs;
+        if (IsSyncStalled)
+            _afterSync.DiscardMessages();
         _changeLog.OnTick(nowMs);
         Snapshots.OnTick(nowMs);
         Recovery?.OnTick(nowMs);

@@ -61,6 +61,9 @@ internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberS
     /// <summary>Gets the value of the node's setting <c>firecloud.cluster-id</c>, or 0 if it is not set.</summary>
     public ulong DeclaredClusterId { get; init; }
 
+    /// <summary>Gets the slow members that own no shards.</summary>
+    public MemberSet Demoted { get; init; }
+
     /// <summary>Gets the members that are both reachable and voting.</summary>
     public MemberSet Usable => Reachable & Voting;
 }
@@ -154,6 +157,14 @@ internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
     /// </summary>
     public IEnumerable<object> GetHostNotifications() =>
         _messages.Where(m => m.To == ReplicaReceiver.Host).Select(m => m.Message);
+
+    /// <summary>Discards all messages except the notifications for the hosting actor, as if the network had lost them.</summary>
+    public void DiscardMessages()
+    {
+        _messages.RemoveAll(m => m.To != ReplicaReceiver.Host);
+        foreach (var responses in _responses)
+            responses.Clear();
+    }
 
     public void MoveTo(List<ReplicaMessage> output)
     {

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Safety;
@@ -6,8 +7,21 @@ namespace Firecloud.Protocol.Safety;
 internal class ExpirationRules
 {
     /// <summary>
-    /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. Mutation
-    /// tests cover this rule with the mutants ExpireTooEarly and NeverExpireValues.
+    /// Returns the number of members whose clocks must agree to change the cluster time. Votes are irrelevant, because the
+    /// master's clock is as likely to be wrong as any other. Mutation tests cover this rule with the mutant FollowLocalClock.
+    /// </summary>
+    public virtual int GetClockMajority(int members) => (members / 2) + 1;
+
+    /// <summary>
+    /// Returns the offset of the cluster time at a node that has not reached a majority since its start, or null to use the local
+    /// clock. The offset spans all known clocks, because any of them may be the wrong one. Mutation tests cover this rule with
+    /// the mutant TrustLocalClockAtStart.
+    /// </summary>
+    public virtual ClockOffset? GetOffsetWithoutMajority(ClockOffset allKnown) => allKnown;
+
+    /// <summary>
+    /// Returns true if the value has expired at the given time. Mutation tests cover this rule with the mutants ExpireTooEarly
+    /// and NeverExpireValues.
     /// </summary>
     public virtual bool IsExpired(Record record, long wallMs) =>
         record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;

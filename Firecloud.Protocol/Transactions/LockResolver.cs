@@ -9,7 +9,11 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Key">The locked key.</param>
 /// <param name="Lock">The lock.</param>
 /// <param name="PrincipalTag">The principal to which the work is charged, or 0 if no request waits for the lock.</param>
-internal readonly record struct OverdueLock(Key Key, TransactionLock Lock, ushort PrincipalTag);
+internal readonly record struct OverdueLock(Key Key, TransactionLock Lock, ushort PrincipalTag)
+{
+    /// <summary>Gets the time for which the lock has certainly existed, in milliseconds.</summary>
+    public long AgeMs { get; init; }
+}
 
 /// <summary>
 /// Removes the locks of transactions whose clients have stopped. It applies the writes of a transaction that has committed, and
@@ -31,18 +35,18 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
 
     /// <summary>Starts to resolve the given locks. The owner reports a lock again if its resolution fails.</summary>
     /// <param name="overdue">The locks. The method clears the list.</param>
-    /// <param name="wallMs">The wall-clock time, in Unix milliseconds.</param>
-    public void Resolve(List<OverdueLock> overdue, long wallMs)
+    public void Resolve(List<OverdueLock> overdue)
     {
-        foreach (var (key, held, tag) in overdue)
+        foreach (var reported in overdue)
         {
+            var (key, held, tag) = reported;
             var cell = gateway.Router.Placement.Map.Locate(TransactionKeys.ForSlot(held.Id.Slot)).Cell;
             var share = _shares.GetValueOrDefault((tag, cell)) ?? new Share(tag, cell);
             var maxFences = _pending < MaxPending ? MaxPendingPerPrincipal : 1;
             if (share.Fencing.TryGetValue((held.Id, held.SlotVersion), out var keys))
                 keys.Add(key);
             else if (share.Fencing.Count < maxFences)
-                Advance(Run(share, key, held, wallMs).GetEnumerator(), share.Flow);
+                Advance(Run(share, key, held, reported.AgeMs).GetEnumerator(), share.Flow);
         }
         overdue.Clear();
     }
@@ -53,14 +57,14 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
             phases.Current.Start(gateway.Submit, flow, () => Advance(phases, flow));
     }
 
-    private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held, long wallMs)
+    private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held, long ageMs)
     {
         var keys = share.Fencing[(held.Id, held.SlotVersion)] = [key];
         _shares[share.Id] = share;
         _pending++;
         var fence = new SlotFence(held.Id, held.SlotVersion, rules.Transactions, () => TimeoutMs)
         {
-            MayAbandonLeader = Math.Abs(wallMs - held.WallMs) >= SlotFence.LeaderGraceMs,
+            MayAbandonLeader = ageMs >= SlotFence.LeaderGraceMs,
         };
         foreach (var phase in fence.Run())
             yield return phase;

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -36,6 +37,7 @@ internal static class NodeCodec
             writer.WriteVarint(watermark.Batch);
         }
         writer.WriteVarint(heartbeat.Revision);
+        writer.WriteSigned(heartbeat.SentMs);
     }
 
     // The heartbeat's per-member list may have any length. A heartbeat from a node with a different member list must still be
@@ -46,7 +48,7 @@ internal static class NodeCodec
         var watermarks = new StoreWatermark[reader.ReadCount(9)];
         for (var i = 0; i < watermarks.Length; i++)
             watermarks[i] = new StoreWatermark(reader.ReadFixed64(), reader.ReadVarint());
-        return heartbeat with { StoreWatermarks = watermarks, Revision = reader.ReadEpoch() };
+        return heartbeat with { StoreWatermarks = watermarks, Revision = reader.ReadEpoch(), SentMs = reader.ReadSigned() };
     }
 
     public static void Write(ByteWriter writer, HeartbeatResponse response)
@@ -69,6 +71,12 @@ internal static class NodeCodec
         writer.WriteVarint(response.NewestBatch);
         writer.WriteIncarnation(response.Incarnation);
         writer.WriteVarint(response.DeclaredClusterId);
+        writer.WriteSigned(response.HeartbeatSentMs);
+        writer.WriteSigned(response.WallMs);
+        writer.WriteByte((byte)(response.Problem + 1)); // Enumerations start at 1 on the wire.
+        writer.WriteInt32(response.Delays.DiskMs);
+        writer.WriteInt32(response.Delays.PauseMs);
+        writer.WriteInt32(response.Delays.RoundTripMs);
     }
 
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
@@ -97,6 +105,10 @@ internal static class NodeCodec
             NewestBatch = reader.ReadVarint(),
             Incarnation = reader.ReadIncarnation(),
             DeclaredClusterId = reader.ReadVarint(),
+            HeartbeatSentMs = reader.ReadSigned(),
+            WallMs = reader.ReadSigned(),
+            Problem = (HealthProblem)(reader.ReadEnum((byte)HealthProblem.StalledDisk + 1) - 1),
+            Delays = new MemberDelays(reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32()),
         };
     }
 

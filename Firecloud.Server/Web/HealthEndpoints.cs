@@ -11,8 +11,8 @@ namespace Firecloud.Server.Web;
 internal static class HealthEndpoints
 {
     /// <summary>
-    /// The path of the liveness probe, which succeeds if the node's actors respond. A node that fails this probe should be
-    /// restarted.
+    /// The path of the liveness probe, which succeeds if the node's actors respond and its disk has not been stalled for a
+    /// minute. A node that fails this probe should be restarted.
     /// </summary>
     public const string LivenessPath = "/livez";
 
@@ -23,6 +23,7 @@ internal static class HealthEndpoints
     public const string ReadinessPath = "/readyz";
 
     private const int CacheDurationMs = 500;
+    private const int MaxDiskBlockedMs = 60_000;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>
@@ -59,6 +60,12 @@ internal static class HealthEndpoints
             ? $"serving, but without a reachable quorum in {string.Join(", ", cells.Select(cell => $"cell {cell.Id}"))}"
             : "serving";
 
+    /// <summary>Returns the reason why the node should be restarted, or null if there is none.</summary>
+    public static string? GetLivenessObstacle(NodeStatus status) =>
+        status.Health.DiskBlockedMs >= MaxDiskBlockedMs
+            ? $"The node's disk has been stalled for {status.Health.DiskBlockedMs / 1000} s."
+            : null;
+
     private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, ReadinessGate? readiness)
     {
         var isHealthy = false;
@@ -66,7 +73,7 @@ internal static class HealthEndpoints
         try
         {
             var status = await statusTask;
-            var obstacle = readiness?.GetObstacle(status);
+            var obstacle = readiness is null ? GetLivenessObstacle(status) : readiness.GetObstacle(status);
             isHealthy = obstacle is null;
             body = obstacle ?? (readiness is null ? "ok" : DescribeServing(status));
         }

@@ -7,6 +7,7 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
@@ -49,13 +50,10 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge(
             "firecloud.votes.spare",
             "{vote}",
-            "The number of spare votes: the reachable votes, minus the quorum size, minus the votes of the reachable peer that has the most. A negative value means that losing that peer would leave this node without a quorum.",
-            s =>
-                s.VotesReachable
-                    - s.VotesNeeded
-                    - s.Members.Where(m => m.Node != s.Node && m is { Reachable: true, Voting: true }).Max(m => (int?)m.Votes)
-                ?? 0
+            "The number of spare votes: the votes of the reachable members that are not slow, minus the quorum size, minus the votes of the peer among them that has the most. A negative value means that losing that peer would leave this node without a healthy quorum.",
+            s => s.GetSpareVotes()
         );
+        AddHealthMetrics();
         AddGauge(
             "firecloud.keys",
             "{key}",
@@ -302,6 +300,31 @@ internal sealed class NodeMetrics : IDisposable
             _status = status;
             _statusTimeMs = _time.MonotonicMs();
         }
+    }
+
+    private void AddHealthMetrics()
+    {
+        _meter.CreateObservableGauge(
+            "firecloud.unhealthy",
+            () => Measure(MeasureProblems),
+            "{node}",
+            "1 if this node has the health problem that the label firecloud_problem names, otherwise 0."
+        );
+        _meter.CreateObservableGauge(
+            "firecloud.clock.skew",
+            () => Measure<double>(status => [new(status.Health.ClockSkewMs / 1000.0)]),
+            "s",
+            "How far this node's wall clock may be ahead of the cluster time, or behind it if negative, in seconds."
+        );
+
+        static IEnumerable<Measurement<long>> MeasureProblems(NodeStatus status) =>
+            Enum.GetValues<HealthProblem>()
+                .Select(problem => problem.GetName())
+                .OfType<string>()
+                .Select(name => new Measurement<long>(
+                    status.Health.Problem == name ? 1 : 0,
+                    new KeyValuePair<string, object?>("firecloud.problem", name)
+                ));
     }
 
     // These metrics report no values until the cluster has a spare node or a second cell (replica group).

@@ -116,6 +116,8 @@ internal static class StatusChanges
             yield return ($"{current.Address} became the master.", false);
         if (before.Change is null != after.Change is null)
             yield return after.Change is null ? ("The membership change ended.", false) : (after.Change, false);
+        if (before.Health.Problem != after.Health.Problem)
+            yield return after.Health.Description is { } problem ? (problem, true) : ("The node is healthy again.", false);
         if (before.Store?.Full != after.Store?.Full)
             yield return after.Store is { Full: true }
                 ? ("The store is full, so the node cannot accept new values.", true)

@@ -46,7 +46,11 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
                 [1, 2, 3, 4],
                 CanVote: true,
                 IsDiskFull: false
-            );
+            )
+            {
+                HeartbeatSentMs = heartbeat.SentMs,
+                WallMs = Sys.Scheduler.Now.ToUnixTimeMilliseconds(),
+            };
             SendRemote(response, MembershipActors[member]);
         }
         Advance(200);

@@ -14,7 +14,7 @@ public sealed class ExpiryTests
     {
         var clock = new ManualWallClock();
         await using var cluster = await InProcessCluster.StartAsync(
-            settings: "firecloud.advanced.coordinator.tombstone-purge-delay = 0 ms",
+            settings: "firecloud.advanced { coordinator.tombstone-purge-delay = 0 ms, health.max-clock-skew = 0 }",
             onDisk: onDisk,
             time: clock
         );
@@ -44,6 +44,29 @@ public sealed class ExpiryTests
     }
 
     [Fact]
+    public async Task Values_expire_by_the_clocks_of_most_members()
+    {
+        SteppingClock[] clocks = [new(), new(), new(), new()];
+        await using var cluster = await InProcessCluster.StartAsync(getClock: node => clocks[node]);
+        var put = Operation.Put("v"u8.ToArray()) with { ExpiresAt = 3_600_000, ExpiresFromNow = true };
+        await cluster.RunAsync(0, "before", put);
+
+        clocks[0].Error = TimeSpan.FromDays(1);
+        Assert.NotNull((await cluster.RunAsync(0, "before", Operation.Get)).Value);
+        await cluster.RunAsync(0, "after", put);
+        await cluster.UntilAsync(1, status => status.Members[0] is { HealthProblem: "clock skew", Demoted: false });
+        foreach (var key in (string[])["before", "after"])
+        {
+            var read = await cluster.RunAsync(0, key, Operation.Get with { ReturnsExpiry = true });
+            Assert.InRange(read.ExpiresAt - DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(), 3_000_000, 3_610_000);
+        }
+
+        Array.ForEach(clocks, clock => clock.Error = TimeSpan.FromDays(1));
+        await cluster.UntilAsync(0, status => Math.Abs(status.Health.ClockSkewMs) < 60_000);
+        Assert.Null((await cluster.RunAsync(0, "before", Operation.Get)).Value);
+    }
+
+    [Fact]
     public async Task Concurrent_updates_through_all_nodes_are_each_applied_exactly_once()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits.value = 400");
@@ -56,5 +79,12 @@ public sealed class ExpiryTests
         Assert.Contains("4", sums.Select(r => Encoding.ASCII.GetString(r.Value!)));
         var invalid = await cluster.RunAsync(0, "text", Operation.FromUpdate(new Update { Change = UpdateChange.Set }));
         Assert.Equal((ResultKind.Refused, RefusalCode.BadRequest), (invalid.Kind, invalid.Reason));
+    }
+
+    private sealed class SteppingClock : TimeProvider
+    {
+        public TimeSpan Error { get; set; }
+
+        public override DateTimeOffset GetUtcNow() => System.GetUtcNow() + Error;
     }
 }

@@ -46,6 +46,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected const string NoFailover = """
         akka.remote.firecloud-udp.advanced { suspect-after = 60 s, unreachable-after = 60 s }
         firecloud { advanced.gateway.attempt-timeout = 60 s, advanced.gateway.quorum-grace = 10 s }
+        firecloud.advanced.health.slow-margin = 0
         """;
 
     /// <summary>Settings that make replicas compare their Merkle trees often, so that they converge quickly.</summary>

@@ -3,6 +3,7 @@
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -124,7 +125,9 @@ internal sealed class VirtualTimeCluster
 
     private void Tick(int node)
     {
-        var wallMs = WallOffsetsMs is null ? 0 : Nodes[node].WallMs = NowMs + WallOffsetsMs[node];
+        var wallMs = WallOffsetsMs is null ? 0 : NowMs + WallOffsetsMs[node];
+        if (WallOffsetsMs is not null)
+            Nodes[node].SetTime(new ClusterTime(wallMs, wallMs));
         Nodes[node].OnTick(NowMs);
         _scanners[node].OnTick(_configuration, _configuration.Votes.AllMembers.Without(FailedMember), NowMs, wallMs);
         Flush(node);

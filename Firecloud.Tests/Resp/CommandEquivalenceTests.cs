@@ -14,10 +14,11 @@ public sealed class CommandEquivalenceTests
 {
     private const int Owner = 0;
 
-    // The master must remain the owner of all keys, even on a busy machine.
+    // The master must remain the owner of all keys, even on a busy machine. Each node must use its own clock.
     private const string NoFailover = """
         akka.remote.firecloud-udp.advanced { suspect-after = 60 s, unreachable-after = 60 s }
         firecloud { request-timeout = 60 s, advanced.gateway.attempt-timeout = 60 s }
+        firecloud.advanced.health { slow-margin = 0, max-clock-skew = 0 }
         """;
 
     private static readonly int[] Nodes = [0, 1, 2, 3];

@@ -218,7 +218,7 @@ public sealed class InlineWorkQueueTests
 
     private sealed class Echo(ConcurrentQueue<(object, string?)> threads) : UntypedActor
     {
-        protected override void PreStart() => BlockingActorMailbox.SetNonBlockingFilter(Context, IsNonBlocking);
+        protected override void PreStart() => BlockingActorMailbox.SetFilters(Context, IsNonBlocking, mustDrop: _ => false);
 
         protected override void OnReceive(object message)
         {

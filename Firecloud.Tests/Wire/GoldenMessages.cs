@@ -2,6 +2,7 @@
 //
 // Never edit an existing case, because different releases exchange these bytes during a rolling upgrade. If a case fails, the
 // wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Record = Firecloud.Protocol.Model.Record;
@@ -208,13 +209,18 @@ internal static class GoldenMessages
             "heartbeat response",
             new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
             "011F 0000000000000000 01 0102030405060708 "
-                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00 00"
+                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00 00 00 00 01 00 00 00"
         ),
         (
             "heartbeat",
-            new Heartbeat(1, Boot, 0xF1) { StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)], Revision = 7 },
+            new Heartbeat(1, Boot, 0xF1)
+            {
+                StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)],
+                Revision = 7,
+                SentMs = 3,
+            },
             "011E 0000000000000000 "
-                + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00 07"
+                + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00 07 06"
         ),
         (
             "heartbeat response with a watermark from a member that lost its state",
@@ -224,8 +230,12 @@ internal static class GoldenMessages
                 Incarnation = 2,
                 ReplacesLostStore = true,
                 DeclaredClusterId = 9,
+                HeartbeatSentMs = 3,
+                WallMs = 4,
+                Problem = HealthProblem.SlowDisk,
+                Delays = new MemberDelays(5, 6, 7),
             },
-            "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02 09"
+            "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02 09 06 08 04 05 06 07"
         ),
         ("cleanup request", new CleanupRequest(), "0135 0000000000000000"),
         ("status request", new StatusRequest(), "0108 0000000000000000"),

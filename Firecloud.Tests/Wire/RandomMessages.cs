@@ -1,4 +1,5 @@
 // Generates valid random messages of every kind from a seed.
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -33,8 +34,17 @@ internal sealed class RandomMessages(Random random)
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {
                 StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),
+                SentMs = random.NextInt64(),
             },
-            MessageKind.HeartbeatResponse => HeartbeatResponse() with { NewestBatch = NextUInt64(), Incarnation = random.Next() },
+            MessageKind.HeartbeatResponse => HeartbeatResponse() with
+            {
+                NewestBatch = NextUInt64(),
+                Incarnation = random.Next(),
+                HeartbeatSentMs = random.NextInt64(),
+                WallMs = random.NextInt64(),
+                Problem = (HealthProblem)random.Next((int)HealthProblem.StalledDisk + 1),
+                Delays = new MemberDelays(random.Next(), random.Next(), random.Next()),
+            },
             MessageKind.CleanupRequest => new CleanupRequest(),
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),

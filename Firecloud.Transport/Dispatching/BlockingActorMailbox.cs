@@ -19,17 +19,18 @@ internal sealed class BlockingActorMailbox(Akka.Actor.Settings settings, Config 
     public const string Id = "akka.actor.firecloud-blocking-mailbox";
 
     /// <summary>
-    /// Sets the predicate that identifies the messages an actor handles without blocking. By default, every message is assumed to
-    /// block. The call has no effect if the actor uses another mailbox type.
+    /// Sets the predicates that classify an actor's messages. They may be called on any thread and must not throw. The call has
+    /// no effect if the actor uses another mailbox type.
     /// </summary>
     /// <param name="actor">The context of the calling actor.</param>
-    /// <param name="isNonBlocking">
-    /// A predicate that returns true for non-blocking messages. The predicate may be called on any thread and must not throw.
-    /// </param>
-    public static void SetNonBlockingFilter(IActorContext actor, Predicate<object> isNonBlocking)
+    /// <param name="isNonBlocking">Returns true for a message that does not block. By default, every message blocks.</param>
+    /// <param name="mustDrop">Returns true for an arriving message that must not be queued.</param>
+    public static void SetFilters(IActorContext actor, Predicate<object> isNonBlocking, Predicate<object> mustDrop)
     {
-        if (((ActorCell)actor).Mailbox?.MessageQueue is BlockingActorQueue queue)
-            queue.IsNonBlocking = isNonBlocking;
+        if (((ActorCell)actor).Mailbox?.MessageQueue is not BlockingActorQueue queue)
+            return;
+        queue.IsNonBlocking = isNonBlocking;
+        queue.MustDrop = mustDrop;
     }
 
     public override IMessageQueue Create(IActorRef owner, ActorSystem system) => new BlockingActorQueue();
@@ -50,13 +51,19 @@ internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueue
 
     public Predicate<object> IsNonBlocking { get; set; } = _ => false;
 
+    public Predicate<object> MustDrop { get; set; } = _ => false;
+
     public bool IsNextNonBlocking => TryTakeNext() && IsNonBlocking(_next.Message);
 
     public bool HasMessages => _hasNext || !_queue.IsEmpty;
 
     public int Count => _queue.Count + (_hasNext ? 1 : 0);
 
-    public void Enqueue(IActorRef receiver, Envelope envelope) => _queue.Enqueue(envelope);
+    public void Enqueue(IActorRef receiver, Envelope envelope)
+    {
+        if (!MustDrop(envelope.Message))
+            _queue.Enqueue(envelope);
+    }
 
     public bool TryDequeue(out Envelope envelope)
     {

@@ -286,6 +286,7 @@ internal sealed class UdpNode
     private void OnTimer(long nowUs, long lateUs)
     {
         var pauseUs = Health.OnTimer(nowUs, lateUs, _receiver.CheckStalled());
+        Peers.RecordPause(lateUs);
         Health.IsOverloaded = Peers.IsOverloaded;
         Events.OnLocalHealth(Health.PauseMultiplier);
         _faults.Flush(_socket, nowUs);

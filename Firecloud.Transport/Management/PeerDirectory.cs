@@ -47,6 +47,7 @@ internal sealed class PeerDirectory
     private readonly Lock _lock = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
     private volatile int _timeoutMultiplier = 1;
+    private long _longestPauseUs;
 
     /// <summary>
     /// Returns the peer directory of an actor system. The directory is empty if the system does not use the UDP transport.
@@ -77,6 +78,16 @@ internal sealed class PeerDirectory
         get => _timeoutMultiplier;
         set => _timeoutMultiplier = value;
     }
+
+    /// <summary>Records how late the transport's timer thread has woken up, in microseconds.</summary>
+    public void RecordPause(long lateUs)
+    {
+        if (lateUs > Volatile.Read(ref _longestPauseUs))
+            Volatile.Write(ref _longestPauseUs, lateUs);
+    }
+
+    /// <summary>Returns the longest lateness of the timer thread since the previous call, in milliseconds.</summary>
+    public long TakeLongestPauseMs() => Interlocked.Exchange(ref _longestPauseUs, 0) / 1000;
 
     /// <summary>
     /// Returns the identity of the peer at an address, or null if it is unknown or ambiguous. Host names of non-members are not

@@ -36,6 +36,8 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
               node = {{index}}
               storage.kind = memory
               kv739 = off
+              # All nodes share the test's clock, so they need not agree before they follow it.
+              advanced.health.max-clock-skew = 0
               resp.listen = "{{_redisAddress}}"
               resp.allow-flushall = on
             }

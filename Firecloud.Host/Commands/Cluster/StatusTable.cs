@@ -77,6 +77,8 @@ internal static class StatusTable
     {
         yield return status.Address.EscapeMarkup();
         yield return status.SuspensionReason is not null ? $"[red]{status.State.EscapeMarkup()}, suspended[/]"
+        : status is { Serving: true, Health.Problem: { } problem }
+            ? $"[yellow]{status.State.EscapeMarkup()}, {problem.EscapeMarkup()}[/]"
         : status.Serving ? $"[green]{status.State.EscapeMarkup()}, serving[/]"
         : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";

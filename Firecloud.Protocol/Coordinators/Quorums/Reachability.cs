@@ -16,6 +16,9 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// <summary>Gets the reachable members that are not suspected of failure. Shard owners are selected from them.</summary>
     public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
+    /// <summary>Gets a value indicating whether the local member is slow and no quorum needs it, so it owns no shards.</summary>
+    public bool IsDemoted { get; private set; }
+
     /// <summary>Gets or sets the members whose disks have no space for new values.</summary>
     public MemberSet DiskFullMembers { get; set; }
 
@@ -36,15 +39,14 @@ internal sealed class Reachability(Configuration configuration, int self)
 
     /// <summary>Updates the sets of reachable and suspected members.</summary>
     /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">
-    /// The reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
-    /// </param>
+    /// <param name="suspected">The members that requests avoid. See <see cref="Coordinator.SetReachable"/>.</param>
     /// <returns>The members that have become reachable.</returns>
     public MemberSet Update(MemberSet members, MemberSet suspected)
     {
         var reconnected = members - Members;
         Members = members;
-        Responsive = members - suspected.Without(self);
+        Responsive = members - suspected;
+        IsDemoted = suspected.Contains(self);
         return reconnected;
     }
 
@@ -62,13 +64,15 @@ internal sealed class Reachability(Configuration configuration, int self)
 
     /// <summary>
     /// Returns true if a request should be redirected to the shard's current or expected owner, which avoids dueling proposers. A
-    /// request is redirected only to a responsive member that has a higher priority for the shard than this node.
+    /// request is redirected only to a responsive member that has a higher priority for the shard, unless this node is demoted.
     /// </summary>
     /// <param name="shard">The shard of the request's key.</param>
     /// <param name="highestBallot">The highest known ballot of the shard, whose holder is assumed to be the owner.</param>
     /// <param name="request">The request to route.</param>
     public bool ShouldRedirect(int shard, Ballot highestBallot, Request request)
     {
+        if (IsDemoted)
+            return true;
         var owner = configuration.GetOwner(shard, highestBallot, Responsive);
         var hasRemoteOwner = owner >= 0 && owner != self;
         var mustOwn = (request.Mode & RequestMode.MustOwn) != 0;

@@ -83,7 +83,10 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
         while (_inFlight.TryPeek(out var oldest))
         {
             var waitedMs = nowMs - oldest.SentMs;
-            if (waitedMs < limits.HedgeAfterMs || waitedMs < _nearest.GetHedgeDelayMs(oldest.Members))
+            // Each hedge raises the estimate of the late member. Without a limit, a local replica that does not respond would
+            // delay every read for longer than the previous one.
+            var expectedMs = Math.Min(_nearest.GetHedgeDelayMs(oldest.Members), limits.RetransmitAfterMs);
+            if (waitedMs < limits.HedgeAfterMs || waitedMs < expectedMs)
                 return;
             _inFlight.Dequeue();
             Hedge(oldest, waitedMs);

@@ -142,7 +142,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
 
     private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
     {
-        var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.WallMs);
+        var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.LatestWallMs);
         owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
     }
 
@@ -170,6 +170,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     {
         state.Latest = record;
         state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
+        if (record.Lock is { } held)
+            state.LockedSinceMs = leaseStarts.GetWrittenByMs(held.Version, owner.Ballot, isDecided);
         if (isDecided)
         {
             state.ChosenUpTo = record.Version;

@@ -43,10 +43,10 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public LockQueue? LockQueue { get; set; }
 
     /// <summary>
-    /// Gets or sets the deadline of the last long-timeout transaction lock that blocked a request, or null. The deadline is kept
-    /// with the key, because such a lock can outlast the waiting requests.
+    /// Gets or sets the monotonic time from which the age of the record's transaction lock is measured, in milliseconds. The
+    /// lock's own timestamp is unsuitable, because it may come from another node's clock.
     /// </summary>
-    public LongLock? LongLock { get; set; }
+    public long LockedSinceMs { get; set; }
 
     /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
     public SmallList<AcceptCall> InFlight;

@@ -28,17 +28,25 @@ internal sealed class LeaseStarts(ProposerContext context)
         var adoptsUndecidedLease = !isDecided && record.LeaseMs > 0 && record.Version.Ballot != ballot;
         if (adoptsUndecidedLease)
             _adoptedMs = context.NowMs;
-        if (record.Modified.Ballot == ballot)
-            return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
-        // A previous owner wrote the record, so its lease is measured from the latest time at which the write can have happened.
-        // A chosen record already existed when a quorum promised the current ballot. Any other record may have been written just
-        // now.
-        if (record.Version.Ballot != ballot)
-            return isDecided ? _confirmedMs!.Value : context.NowMs;
+        if (record.Modified.Ballot == ballot || record.Version.Ballot != ballot)
+            return GetWrittenByMs(record.Modified, ballot, isDecided);
         // A previous owner wrote the value, and this owner rewrote it and later evicted it from the cache. A rewrite must not
         // restart the lease, so use the earlier of two upper bounds for the original write: the time of the rewrite, and the
         // last time at which this owner took over any lease from a previous owner.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
+    }
+
+    /// <summary>Returns an upper bound on the monotonic time at which a version was written.</summary>
+    /// <param name="version">A version in a record that a Prepare call has returned.</param>
+    /// <param name="ballot">The owner's current ballot.</param>
+    /// <param name="isDecided">True if a quorum has accepted the record.</param>
+    public long GetWrittenByMs(RecordVersion version, Ballot ballot, bool isDecided)
+    {
+        if (version.Ballot == ballot)
+            return context.Leases.GetAssignedByMs(version.Sequence, context.NowMs);
+        // A chosen record of a previous owner already existed when a quorum promised the current ballot. Any other record may
+        // have been written just now.
+        return isDecided ? _confirmedMs!.Value : context.NowMs;
     }
 }

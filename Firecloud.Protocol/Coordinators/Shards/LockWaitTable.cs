@@ -26,12 +26,6 @@ internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
 }
 
 /// <summary>
-/// Identifies a long-timeout transaction lock by its version, and holds the time at which it becomes overdue, in monotonic
-/// milliseconds.
-/// </summary>
-internal sealed record LongLock(RecordVersion Version, long ResolveAtMs);
-
-/// <summary>
 /// Tracks the requests that wait for transaction locks at one coordinator, and limits their count, memory and waiting time.
 /// </summary>
 internal sealed class LockWaitTable(ProposerLimits limits)
@@ -84,10 +78,18 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     /// Schedules an overdue transaction lock for resolution. Among the principals that wait for the key, the one with the fewest
     /// waiting requests is charged for the work.
     /// </summary>
-    public void ReportOverdue(LockQueue queue, TransactionLock held)
+    public void ReportOverdue(LockQueue queue, TransactionLock held, long nowMs)
     {
         var tag = queue.Waiters.Select(waiter => waiter.Pending.PrincipalTag).MinBy(each => _byPrincipal[each].Count);
-        Overdue.Add(new OverdueLock(queue.State.Key, held, tag));
+        ReportIfOverdue(queue.State, held, tag, nowMs);
+    }
+
+    /// <summary>Schedules a key's transaction lock for resolution if the lock is older than its timeout.</summary>
+    public void ReportIfOverdue(KeyState state, TransactionLock held, ushort principalTag, long nowMs)
+    {
+        var ageMs = nowMs - state.LockedSinceMs;
+        if (ageMs >= held.TimeoutMs)
+            Overdue.Add(new OverdueLock(state.Key, held, principalTag) { AgeMs = ageMs });
     }
 
     public void Add(LockQueue queue, PendingOperation pending, long nowMs)

@@ -26,7 +26,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     public Reply ForRead(Request request, Record record) =>
         request.Operation.IsGet
             ? FromCurrentRecord(request, record, Outcome.Applied)
-            : WithReadVersion(request, record, owner.NextVersion(), context.WallMs);
+            : WithReadVersion(request, record, owner.NextVersion(), context.LatestWallMs);
 
     /// <summary>Creates a reply that carries only an outcome and no value, for an operation within a transaction.</summary>
     public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>
@@ -69,7 +69,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         if (request.Operation.Kind == OperationKind.Finish)
             return WithoutValue(request, record.Version);
         if (request.Operation.Kind == OperationKind.Lock)
-            return WithReadVersion(request, record, record.Version, record.Lock?.WallMs ?? context.WallMs);
+            return WithReadVersion(request, record, record.Version, record.Lock?.WallMs ?? context.LatestWallMs);
         var returnsCurrentValue = !decision.Writes || ReturnsNew(request);
         return CreateDoneReply(
             request,

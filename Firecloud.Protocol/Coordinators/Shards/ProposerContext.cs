@@ -34,6 +34,7 @@ internal sealed class ProposerContext
         Reachability = new Reachability(configuration, self);
         LastSequence = previous?.LastSequence ?? 0;
         WallMs = previous?.WallMs ?? 0;
+        ClockUncertaintyMs = previous?.ClockUncertaintyMs ?? 0;
         Router = previous?.Router;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
@@ -75,10 +76,16 @@ internal sealed class ProposerContext
     public long NowMs => Calls.NowMs;
 
     /// <summary>
-    /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. A value of 0 disables
-    /// wall-clock expiration.
+    /// Gets or sets the time against which expirations are checked, in Unix milliseconds. A value of 0 disables wall-clock
+    /// expiration.
     /// </summary>
     public long WallMs { get; set; }
+
+    /// <summary>Gets or sets how far the actual time may be ahead of <see cref="WallMs"/>, in milliseconds.</summary>
+    public long ClockUncertaintyMs { get; set; }
+
+    /// <summary>Gets the time from which a time to live is measured, in Unix milliseconds.</summary>
+    public long LatestWallMs => WallMs + ClockUncertaintyMs;
 
     public LeaseClock Leases { get; }
 

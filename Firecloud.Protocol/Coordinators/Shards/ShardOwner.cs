@@ -409,14 +409,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return state.Latest!;
     }
 
-    // Checks a value that a replica reported as expired. Only the owner's clock determines whether the value has expired.
+    // Checks a value or a lock that a replica reported as due. Only the owner's clocks decide whether it is due.
     private void CheckReportedExpiry(KeyState state)
     {
         state.NeedsExpiryCheck = false;
         var rules = context.Rules;
         var latest = state.Latest!;
         if (latest.Lock is { } held)
-            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, PrincipalTag: 0));
+            context.LockWaits.ReportIfOverdue(state, held, principalTag: 0, context.NowMs);
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
@@ -435,7 +435,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     private Decision Decide(Operation operation, Record effective) =>
-        operation.Decide(effective, context.Limits.MaxValueBytes, context.WallMs);
+        operation.Decide(effective, context.Limits.MaxValueBytes, context.LatestWallMs);
 
     private long GetExpiryClockMs(KeyState state) =>
         context.Rules.Expiration.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);

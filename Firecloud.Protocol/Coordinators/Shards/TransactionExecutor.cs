@@ -4,7 +4,6 @@
 // A request that waits for a lock has not been executed. Waiting is therefore equivalent to network delay.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -25,7 +24,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         }
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
-        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };
+        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.LatestWallMs };
+        state.LockedSinceMs = context.NowMs;
         // The lock is stored even if the key has no value, so that the key's record is not purged during the transaction.
         owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
     }
@@ -90,9 +90,10 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
             return false;
         var held = state.Latest!.Lock!;
-        if (context.WallMs >= held.OverdueAt && TryRejectAsUnavailable(pending, held, includesSource: false))
+        var isOverdue = context.NowMs - state.LockedSinceMs >= held.TimeoutMs;
+        if (isOverdue && TryRejectAsUnavailable(pending, held, includesSource: false))
         {
-            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
+            context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
             return true;
         }
         if (TryRejectAsConflict(pending, held))
@@ -101,8 +102,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         {
             // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
             // not reported, or any client could abort transactions by filling the lock wait table.
-            if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
-                context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
+            if (state.LockQueue is null)
+                context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
             Reply(pending, ReplyStatus.Busy);
             return true;
         }
@@ -123,7 +124,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         }
         if (nowMs >= queue.ResolveAtMs)
         {
-            context.LockWaits.ReportOverdue(queue, held);
+            context.LockWaits.ReportOverdue(queue, held, nowMs);
             queue.ResolveAtMs = nowMs + held.TimeoutMs;
         }
         context.LockWaits.Take(queue, (pending, arrivedMs) =>
@@ -140,16 +141,10 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
 
-    // Returns the time at which to report a lock as overdue. For a long timeout, that time is stored with the key, because the
-    // waiting requests time out first and a new wait queue would restart the timer.
-    private long GetResolveAtMs(KeyState state, TransactionLock held)
-    {
-        if (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs)
-            return context.NowMs + held.TimeoutMs;
-        if (state.LongLock?.Version != held.Version)
-            state.LongLock = new LongLock(held.Version, context.NowMs + held.TimeoutMs);
-        return state.LongLock.ResolveAtMs;
-    }
+    // Returns the time at which to report a lock as overdue. A long timeout is measured from the start of the lock, because
+    // the waiting requests time out first and a new wait queue would restart the timer.
+    private long GetResolveAtMs(KeyState state, TransactionLock held) =>
+        (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs ? context.NowMs : state.LockedSinceMs) + held.TimeoutMs;
 
     // Executes the waiting requests until one of them locks the key again. A remaining request keeps waiting only if its
     // transaction is older than the new lock holder or holds no locks.

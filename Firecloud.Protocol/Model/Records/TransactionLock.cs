@@ -46,10 +46,13 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     /// <summary>Gets the version of the record that added the lock. The transaction's write receives this version.</summary>
     public RecordVersion Version { get; init; }
 
-    /// <summary>Gets the owner's wall-clock time when it added the lock, in Unix milliseconds.</summary>
+    /// <summary>Gets the owner's cluster time when it added the lock, in Unix milliseconds.</summary>
     public long WallMs { get; init; }
 
-    /// <summary>Gets the time from which replicas report the lock to the shard owner as overdue, in Unix milliseconds.</summary>
+    /// <summary>
+    /// Gets the time from which replicas report the lock to the shard owner, in Unix milliseconds. The owner decides on its own
+    /// monotonic clock whether the lock is overdue.
+    /// </summary>
     public long OverdueAt => WallMs + TimeoutMs;
 
     /// <summary>Reads a lock. Out-of-range values are clamped, because a client may have supplied the bytes.</summary>

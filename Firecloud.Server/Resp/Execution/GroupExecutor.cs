@@ -31,7 +31,7 @@ internal sealed class GroupExecutor(ServerContext server)
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
-    public long CreatePriority() => _context.CreatePriority(server.Time.UnixMs());
+    public long CreatePriority() => _context.CreatePriority(server.Node.ClusterNow.ToUnixTimeMilliseconds());
 
     /// <summary>Queues a pipeline to run after the same user's earlier pipelines that use any of its keys.</summary>
     public void Submit(RespPipeline pipeline)

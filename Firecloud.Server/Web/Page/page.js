@@ -97,6 +97,8 @@ const getAllRoutes = () => nodes.flatMap(from => nodes.filter(to => to !== from)
 function describeNode({ status }) {
     if (!status) return { severity: "bad", text: "not responding" };
     if (status.suspensionReason) return { severity: "bad", text: "suspended" };
+    if (status.serving && status.state === "voting" && status.health?.problem)
+        return { severity: "warn", text: `unhealthy (${status.health.problem})` };
     if (status.serving && status.state === "voting")
         return status.store?.full ? { severity: "warn", text: "serving, store full" } : { severity: "good", text: "serving" };
     if (status.votesReachable < status.votesNeeded) return { severity: "bad", text: "without a quorum" };
@@ -104,13 +106,13 @@ function describeNode({ status }) {
     return { severity: "bad", text: status.serving ? "not voting" : "not serving" };
 }
 
-// Returns the addresses of the members whose failure would leave the cluster without a quorum. The list is empty if the cluster
-// tolerates the failure of any single member, or if no node is serving.
+// Returns the addresses of the members whose failure would leave the cluster without a healthy quorum. The list is empty if the
+// cluster tolerates the failure of any single member, or if no node is serving.
 function findCriticalMembers() {
     const status = [localNode, ...nodes].find(n => n?.status?.serving)?.status;
-    return (status?.members ?? [])
-        .filter(m => m.voting && m.reachable && status.votesReachable - m.votes < status.votesNeeded)
-        .map(m => m.address);
+    const usable = (status?.members ?? []).filter(m => m.voting && m.reachable);
+    const slowVotes = usable.filter(m => m.slow).reduce((sum, m) => sum + m.votes, 0);
+    return usable.filter(m => !m.slow && status.votesReachable - slowVotes - m.votes < status.votesNeeded).map(m => m.address);
 }
 
 const formatVotes = status => `reachable votes: ${status.votesReachable}, quorum: ${status.votesNeeded}`;
@@ -126,7 +128,7 @@ function summarize(routes) {
     const lost = (s?.scaleOut?.cells ?? []).filter(c => !c.quorumReachable && c.shards > 0);
     if (lost.length)
         return { severity: "bad", text: `This node cannot reach a quorum of ${formatList(lost.map(c => "cell " + c.id))}.` };
-    const unhealthy = nodes.filter(n => !n.status?.serving || n.status.state !== "voting");
+    const unhealthy = nodes.filter(n => !n.status?.serving || n.status.state !== "voting" || n.status.health?.problem);
     const risk = findCriticalMembers().length > 0 && (nodes.length === 1 ? "A single-node cluster cannot tolerate a failure."
         : `${unhealthy.length ? "Another" : "A single"} member failure could stop the cluster.`);
     if (unhealthy.length) {
@@ -308,7 +310,7 @@ function showNodes() {
         const detailRow = (name, value, bad) => value !== undefined && value !== null
             && h("div", { class: bad ? "bad" : null }, h("dt", null, name), h("dd", null, value));
         const others = nodes.filter(o => o !== n && getMemberStatus(o.status, n)?.reachable).map(o => o.address);
-        const reason = s ? s.notVotingReason : others.length ? `Still reachable from ${formatList(others)}.` : "Unreachable from all other nodes.";
+        const reason = s ? s.notVotingReason ?? s.health?.description : others.length ? `Still reachable from ${formatList(others)}.` : "Unreachable from all other nodes.";
         return h("article", { class: severity, "aria-labelledby": "node-" + n.number },
             h("h3", { id: "node-" + n.number }, badge(n.number), h("span", null, n.address),
                 n.master && h("span", { class: "tag" }, "Master")),

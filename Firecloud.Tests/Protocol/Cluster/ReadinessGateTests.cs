@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Cluster;
+using Firecloud.Server.Web;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol.Cluster;
@@ -20,6 +21,32 @@ public sealed class ReadinessGateTests
         Assert.Null(gate.GetObstacle(Status("voting", true)));
         Assert.Null(gate.GetObstacle(degraded));
         Assert.Null(new ReadinessGate().GetObstacle(degraded with { UptimeMs = ReadinessGate.ConnectTimeoutMs }));
+    }
+
+    [Theory]
+    [InlineData("slow disk", true, false)]
+    [InlineData("slow disk", false, true)]
+    [InlineData("stalled disk", false, false)]
+    public void Unhealthy_node_is_ready_only_if_a_quorum_needs_it_and_its_disk_responds(
+        string problem,
+        bool isDemoted,
+        bool isReady
+    )
+    {
+        var status = Status("voting", true);
+        status = status with
+        {
+            Health = new HealthStatus(problem, "the description", DiskBlockedMs: 0, ClockSkewMs: 0),
+            Members = [status.Members[0] with { Node = status.Node, Slow = true, Demoted = isDemoted }],
+        };
+        Assert.Equal(isReady ? null : "the description", new ReadinessGate().GetObstacle(status));
+    }
+
+    [Theory, InlineData(59_999, true), InlineData(60_000, false)]
+    public void Node_is_live_until_its_disk_has_been_stalled_for_a_minute(long blockedMs, bool isLive)
+    {
+        var status = Status("voting", true) with { Health = new HealthStatus(null, null, blockedMs, ClockSkewMs: 0) };
+        Assert.Equal(isLive, HealthEndpoints.GetLivenessObstacle(status) is null);
     }
 
     private static NodeStatus Status(string state, bool isPeerReachable) =>

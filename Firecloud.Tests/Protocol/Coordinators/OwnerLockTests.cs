@@ -133,9 +133,9 @@ public sealed class OwnerLockTests
             }
         );
         var resolver = new LockResolver(harness.Gateway, new TransactionCounters(), Rules.Protocol);
-        resolver.Resolve([.. Enumerable.Range(1, 5000).Select(attempt => CreateOverdue(slot: 1, attempt, principalTag: 7))], 0);
+        resolver.Resolve([.. Enumerable.Range(1, 5000).Select(attempt => CreateOverdue(slot: 1, attempt, principalTag: 7))]);
 
-        resolver.Resolve([CreateOverdue(slot: 2, attempt: 1, principalTag: 8)], 0);
+        resolver.Resolve([CreateOverdue(slot: 2, attempt: 1, principalTag: 8)]);
 
         var fenced = new List<Key>();
         while (fenced.Count < 6)
@@ -150,8 +150,12 @@ public sealed class OwnerLockTests
             new(new Key($"{slot}/{attempt}"), new(new(slot, (ulong)attempt), Make.Version(1, 1), 1, 250), principalTag);
     }
 
-    [Theory, InlineData(249, 0), InlineData(250, 1)]
-    public void Owner_with_a_full_lock_wait_table_starts_resolving_a_blocking_lock_only_if_it_is_overdue(int ageMs, int resolved)
+    [Theory, InlineData(249, 0, 0), InlineData(250, 0, 1), InlineData(249, 30_000, 0), InlineData(250, -30_000, 1)]
+    public void Owner_with_a_full_lock_wait_table_starts_resolving_a_blocking_lock_only_if_it_is_overdue(
+        int ageMs,
+        int wallStepMs,
+        int resolved
+    )
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
         var other = new Key("other");
@@ -159,7 +163,8 @@ public sealed class OwnerLockTests
         owner.Run(2, Lock(Holder));
         for (var n = 3ul; n < 8; n++)
             owner.Submit(n, Get, other);
-        owner.Proposer.Context.WallMs += ageMs;
+        owner.Proposer.Context.Calls.NowMs += ageMs;
+        owner.Proposer.Context.WallMs += wallStepMs;
 
         Assert.Equal(ReplyStatus.Busy, owner.Run(10, Get).Status);
         Assert.Equal(resolved, owner.Proposer.Context.LockWaits.Overdue.Count);

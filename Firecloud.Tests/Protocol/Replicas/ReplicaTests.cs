@@ -44,6 +44,24 @@ public class ReplicaTests
         Assert.Equal([2ul], CallIds(_replica.Flush().AfterSync));
     }
 
+    [Fact]
+    public void Replica_keeps_no_requests_while_its_sync_is_stalled_and_votes_again_afterwards()
+    {
+        Send(0, ReplicaOperation.Accept);
+        _replica.Flush();
+        Send(0, ReplicaOperation.Accept);
+        _replica.IsSyncStalled = true;
+        _replica.OnTick(nowMs: 1, wallMs: 1);
+        var written = _store.WrittenCount;
+
+        Send(0, ReplicaOperation.Accept);
+        Assert.Equal(written, _store.WrittenCount);
+
+        Sync();
+        Send(0, ReplicaOperation.Accept);
+        Assert.Equal([4ul], CallIds(_replica.Flush().AfterSync.Where(m => m.Message is ReplicaResponse)));
+    }
+
     // The sync thread notifies the membership actor directly, so the voting state can reach the replica before OnSynced does.
     [Fact]
     public void Replica_with_a_new_store_does_not_vote_before_it_has_installed_the_suspension_of_its_cell()

@@ -93,6 +93,9 @@ internal sealed class FaultInjector
             case Faults.ChangeMembers:
                 RequestReconfiguration(node);
                 break;
+            case Faults.StepClock:
+                _simulation.Nodes[_simulation.Options.NodeWithWrongClock!.Value].StepClock();
+                break;
             case Faults.CrashCell:
                 Array.ForEach(node.Group.Nodes, Crash);
                 break;

@@ -27,7 +27,7 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
 
     private double FaultRate => simulation.IsHealed ? 0 : simulation.Options.TransactionStopRate;
 
-    public long CreatePriority() => _context.CreatePriority(node.WallMs);
+    public long CreatePriority() => _context.CreatePriority(node.ClusterTime.LatestMs);
 
     public void Submit(Pipeline pipeline)
     {

@@ -60,7 +60,8 @@ internal static class SimHistory
         var expiresBy = operations
             .Where(a => a.Operation.ExpiresAt != 0 && !IsTouch(a.Operation))
             .ToDictionary(a => (a.Key, GetWriteId(Decode(a.Operation.Value)!)), a => GetLatestExpiration(simulation, a));
-        if (expiresBy.Count == 0)
+        // A node that cannot tell which clock is wrong lets values expire late.
+        if (expiresBy.Count == 0 || simulation.Nodes.Any(node => node.HadUncertainTime))
             return null;
         var late = operations.FirstOrDefault(a =>
             a.HasReturned

@@ -3,6 +3,7 @@
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -16,6 +17,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     private SimReplica _replica = null!;
     private ConfigurationRecord? _joinConfiguration;
+    private ClusterClock _clock = null!;
 
     public int Id => id;
     public Simulation Simulation => simulation;
@@ -87,10 +89,22 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public long WallMs => simulation.WallMs + ClockErrorMs;
 
+    public ClusterTime ClusterTime => _clock.Read(ClockMs, WallMs);
+
+    /// <summary>Gets a value indicating whether the node has ever known clocks that disagree, without a majority for one.</summary>
+    public bool HadUncertainTime { get; private set; }
+
+    /// <summary>Sets the wall clock to the correct time, or to a time that is wrong by a second or a day.</summary>
+    public void StepClock() => ClockErrorMs = simulation.Random.Pick(0, 1000, -1000, 86_400_000, -86_400_000);
+
     public void Start()
     {
         if (simulation.Options is { ExpirationRate: > 0, MaxClockSkewMs: > 0 and var skew })
             ClockErrorMs = simulation.Random.Next(-skew, skew + 1);
+        if (id == simulation.Options.NodeWithWrongClock)
+            StepClock();
+        // Two clocks within the permitted skew must agree.
+        _clock = new ClusterClock(2L * simulation.Options.MaxClockSkewMs, simulation.Rules);
         InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, group.First }.MaxBy(r =>
             (r?.Configuration.Epoch ?? 0, r?.Revision ?? 0)
         )!;
@@ -122,8 +136,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         )
         {
             IsReady = true,
-            WallMs = WallMs,
         };
+        Coordinator.SetTime(ClusterTime);
         Coordinator.OnTick(ClockMs);
         Master = new SimMaster(simulation, this);
         Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Coordinator.Gateway, ClockMs);
@@ -399,12 +413,22 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
+        SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
         Scheduler.BeforeInput();
-        Coordinator!.SetReachable(view, suspected);
+        Coordinator!.SetReachable(view, simulation.Options.InjectsDemotions ? suspected : suspected.Without(Slot));
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
         Ranges?.OnViewChanged();
         Master.OnViewChanged();
+    }
+
+    // A member enters the view through a heartbeat response, which also carries its wall-clock time.
+    private void SampleClocks(MemberSet reachable)
+    {
+        foreach (var member in reachable)
+            _clock.OnSample(member, simulation.Nodes[SimGroup.NodeAt(Configuration, member)].WallMs, ClockMs, ClockMs);
+        _clock.Update(Configuration.Votes.AllMembers, reachable);
+        HadUncertainTime |= ClusterTime.LatestMs - ClusterTime.EarliestMs > 2L * simulation.Options.MaxClockSkewMs;
     }
 
     public void SetFullDiskMembers(MemberSet members)
@@ -417,7 +441,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public void Tick()
     {
         Scheduler.ReplayIdleTicks();
-        Coordinator!.WallMs = WallMs;
+        Coordinator!.SetTime(ClusterTime);
         Coordinator.OnTick(ClockMs);
         Links?.OnTick(ClockMs);
         _replica.OnTick(ClockMs);

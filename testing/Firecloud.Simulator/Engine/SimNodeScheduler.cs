@@ -108,7 +108,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
     public void BeforeInput()
     {
         ReplayIdleTicks();
-        Coordinator.WallMs = node.WallMs;
+        Coordinator.SetTime(node.ClusterTime);
         if (!_ticking)
             Coordinator.OnTick(node.ClockMs);
         node.Links?.OnTick(node.ClockMs);

@@ -49,7 +49,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
         if (message is RangePage && simulation.Cells?.Faults.NextRangeDelayMs() is > 0 and var delayMs)
             simulation.DeliverAfter(delayMs, new Packet(from, node.Id, message, node.Configuration.Epoch), node.Incarnation);
         else if (message is RangePage page)
-            _reader.OnPage(page, node.ClockMs, node.WallMs);
+            _reader.OnPage(page, node.ClockMs, node.ClusterTime.EarliestMs);
         else if (message is GetCompleted completed)
             _reader.OnGetCompleted(completed.Get, completed.Result, node.ClockMs);
         else if (message is CellRangeRequest request)
@@ -76,7 +76,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 
     public void OnTick()
     {
-        _reader.OnTick(node.ClockMs, node.WallMs);
+        _reader.OnTick(node.ClockMs, node.ClusterTime.EarliestMs);
         Cells?.OnTick(node.ClockMs);
         Flush();
     }

@@ -96,7 +96,7 @@ internal sealed class SimReplica
 
     public void OnSnapshotRequest(SnapshotRequest request, Action<SnapshotResponse> respond)
     {
-        _replica.OnSnapshotRequest(request, _node.ClockMs, _node.WallMs, respond);
+        _replica.OnSnapshotRequest(request, _node.ClockMs, _node.ClusterTime.EarliestMs, respond);
         Flush();
         _node.EnsureTickingIfBusy();
     }
@@ -139,7 +139,7 @@ internal sealed class SimReplica
             return;
         }
         _replica.DiskSpace = _node.DiskSpace;
-        _replica.OnTick(clockMs, _node.WallMs);
+        _replica.OnTick(clockMs, _node.ClusterTime.EarliestMs);
         Flush();
     }
 

@@ -1,5 +1,6 @@
 // The mutants of the protocol. Each class disables one safety rule, so that tests can verify that the simulator detects the
 // resulting violation. Mutant.All registers the mutants by name.
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -225,6 +226,16 @@ internal static class MutantRules
     internal sealed class ExpireLeaseByWallClock : ExpirationRules
     {
         public override long GetExpiryClockMs(Record record, long wallMs, long knownForMs) => wallMs;
+    }
+
+    internal sealed class FollowLocalClock : ExpirationRules
+    {
+        public override int GetClockMajority(int members) => 1;
+    }
+
+    internal sealed class TrustLocalClockAtStart : ExpirationRules
+    {
+        public override ClockOffset? GetOffsetWithoutMajority(ClockOffset allKnown) => null;
     }
 
     internal sealed class NeverExpireValues : ExpirationRules

@@ -23,8 +23,15 @@ internal static class MutantSeeds
         var first = Recorded.GetValueOrDefault(mutant.Name);
         for (var seed = first; seed < first + MaxSchedules; seed++)
         {
-            if (mutant.RunFocused(seed).DetectsMutant)
-                return seed;
+            try
+            {
+                if (mutant.RunFocused(seed).DetectsMutant)
+                    return seed;
+            }
+            catch (IndexOutOfRangeException)
+            {
+                // A mutant that accepts messages of other epochs can crash on a member index. The tests need a violation instead.
+            }
         }
         return null;
     }

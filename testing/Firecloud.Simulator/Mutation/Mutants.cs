@@ -72,6 +72,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.Expiring,
         },
+        new("FollowLocalClock", () => new Rules { Expiration = new FollowLocalClock() }) { PreferredSwarm = Swarms.WrongClock },
+        new("TrustLocalClockAtStart", () => new Rules { Expiration = new TrustLocalClockAtStart() })
+        {
+            PreferredSwarm = Swarms.WrongClock,
+        },
         new("NeverExpireValues", () => new Rules { Expiration = new NeverExpireValues() }) { PreferredSwarm = Swarms.Expiring },
         new("WriteUsesExpiredValue", () => new Rules { Expiration = new WriteUsesExpiredValue() })
         {

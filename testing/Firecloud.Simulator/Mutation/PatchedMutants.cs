@@ -259,7 +259,7 @@ all = [];
             "ExpireLocked",
             "A locked value expires.",
             TransactionSwarms.Expiring,
-            new Patch("([|latest.Lock|] is { } held) context.LockWaits.Overdue", "null")
+            new Patch("([|latest.Lock|] is { } held) context.LockWaits.ReportIfOverdue", "null")
         ),
         Create(
             "UnfencedResolve",

@@ -62,6 +62,9 @@ internal enum Faults
 
     /// <summary>The links between one cell and the other cells fail. Each client stays connected to one side or both.</summary>
     PartitionCells = 131072,
+
+    /// <summary>The wall clock of <see cref="SimOptions.NodeWithWrongClock"/> steps.</summary>
+    StepClock = 262144,
 }
 
 internal sealed record SimOptions
@@ -219,6 +222,9 @@ internal sealed record SimOptions
     /// </summary>
     public bool InjectsSuspicions { get; init; }
 
+    /// <summary>Gets a value indicating whether a node that suspects itself is demoted.</summary>
+    public bool InjectsDemotions { get; init; }
+
     /// <summary>
     /// Gets the value size, in bytes, above which a quorum read fetches the value only from the local replica. Most simulated
     /// values have 4 or 5 bytes.
@@ -269,6 +275,9 @@ internal sealed record SimOptions
 
     /// <summary>Gets the maximum error of each node's wall clock, in milliseconds.</summary>
     public int MaxClockSkewMs { get; init; }
+
+    /// <summary>Gets the node whose wall clock can be wrong by far more than <see cref="MaxClockSkewMs"/>, or null.</summary>
+    public int? NodeWithWrongClock { get; init; }
 
     public ProposerLimits Proposer { get; init; } = new(10_000, 1000, 100, 100, 20, 0, 0);
     public GatewayLimits Gateway { get; init; } = new(1000, 150, 20, 100);
@@ -446,7 +455,7 @@ internal sealed record SimOptions
         + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
-        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
+        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";

@@ -271,6 +271,29 @@ internal static class Swarms
             }
         );
 
+    /// <summary>Gets the swarm in which one node starts with a wrong clock, and that clock steps while values expire.</summary>
+    public static Swarm WrongClock { get; } =
+        new("wrong-clock", (options, r) =>
+            Expiring.Focus(options, r) with
+            {
+                Faults = Faults.StepClock | Faults.Crash | Faults.Partition | Faults.CutLinks | Faults.Pause | Faults.Heal,
+                MaxTimeToLiveMs = r.Pick(100, 400),
+                MaxClockSkewMs = r.Pick(0, 20),
+                NodeWithWrongClock = r.Pick(0, 0, 1, 2),
+            }
+        );
+
+    /// <summary>Gets the swarm in which nodes are demoted at random, and disagree about which ones are.</summary>
+    public static Swarm Demoting { get; } =
+        new("demotion", (options, r) =>
+            StaleOwners.Focus(options, r) with
+            {
+                Faults = Faults.WrongReachability | Faults.Heal | r.Pick(Faults.Heal, Faults.CutLinks, Faults.Crash),
+                InjectsSuspicions = true,
+                InjectsDemotions = true,
+            }
+        );
+
     /// <summary>
     /// Gets the swarm of read-modify-write operations, whose values reveal any request that was applied
     /// twice.
@@ -444,6 +467,8 @@ internal static class Swarms
         OverloadSwarms.AllFaults,
         OverloadSwarms.Eviction,
         Streaming,
+        WrongClock,
+        Demoting,
     ];
 
     /// <summary>Gets every swarm.</summary>

@@ -58,7 +58,7 @@ internal static class ServerCommands
             Group = Group,
             Since = "2.6.0",
             Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
-            Plan = call => writer => WriteTime(writer, call.Server.Time),
+            Plan = call => writer => WriteTime(writer, call.Server.Node.ClusterNow),
             // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
             RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
             Run = call => Task.FromResult(call.Spec.Plan!(call)),
@@ -167,9 +167,9 @@ internal static class ServerCommands
             .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),
         ];
 
-    private static void WriteTime(RespWriter writer, TimeProvider clock)
+    private static void WriteTime(RespWriter writer, DateTimeOffset now)
     {
-        var micros = (clock.GetUtcNow() - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
+        var micros = (now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
         writer.Array(2);
         writer.Bulk(FormatNumber(micros / 1_000_000));
         writer.Bulk(FormatNumber(micros % 1_000_000));

@@ -1,0 +1,41 @@
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Health;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>Collects the measurements from which a node assesses its health. It never waits for the replica or the disk.</summary>
+/// <param name="node">The context of the node.</param>
+/// <param name="peers">The transport's state, which includes the lateness of its timer thread.</param>
+/// <param name="intervalMs">The normal time between two samples, in milliseconds.</param>
+internal sealed class HealthSampler(NodeContext node, PeerDirectory peers, int intervalMs)
+{
+    private const double BusyCores = 0.9;
+
+    private long _lastMs = node.Time.MonotonicMs();
+    private TimeSpan _collectionTime = GC.GetTotalPauseDuration();
+    private TimeSpan _processorTime = Environment.CpuUsage.TotalTime;
+
+    public HealthSample Take()
+    {
+        var nowMs = node.Time.MonotonicMs();
+        var collectionTime = GC.GetTotalPauseDuration();
+        var processorTime = Environment.CpuUsage.TotalTime;
+        // Garbage collections are caused by load, which would move to the next owner together with the shards.
+        var collectionMs = (long)(collectionTime - _collectionTime).TotalMilliseconds;
+        var sample = new HealthSample
+        {
+            SyncMs = node.Syncs.TakeLongestMs(nowMs, intervalMs) - collectionMs,
+            ReadMs = (node.Reads.TakeLongestMs(nowMs, intervalMs) ?? 0) - collectionMs,
+            PauseMs = peers.TakeLongestPauseMs() - collectionMs,
+            IsBusy = (processorTime - _processorTime).TotalMilliseconds >= BusyCores * (nowMs - _lastMs),
+            IsDiskStalled = node.Syncs.IsStalled || node.Reads.IsStalled,
+            ClockSkewMs = node.ClockSkewMs,
+        };
+        _lastMs = nowMs;
+        _collectionTime = collectionTime;
+        _processorTime = processorTime;
+        return sample;
+    }
+}

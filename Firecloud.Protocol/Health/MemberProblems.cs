@@ -1,0 +1,48 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Health;
+
+/// <summary>The health problem that each member last reported. The default value has no problems.</summary>
+internal readonly record struct MemberProblems
+{
+    private const int BitsPerMember = 8;
+
+    private ulong Bits { get; init; }
+
+    /// <summary>Gets the members whose problem delays their responses.</summary>
+    public MemberSet Slow
+    {
+        get
+        {
+            var slow = MemberSet.Empty;
+            for (var member = 0; member < Votes.MaxMembers; member++)
+            {
+                if (this[member].IsSlow())
+                    slow = slow.With(member);
+            }
+            return slow;
+        }
+    }
+
+    public HealthProblem this[int member] => (HealthProblem)(byte)(Bits >> (member * BitsPerMember));
+
+    public MemberProblems With(int member, HealthProblem problem) =>
+        new() { Bits = Bits ^ ((ulong)(this[member] ^ problem) << (member * BitsPerMember)) };
+
+    /// <summary>
+    /// Returns the slow members that no quorum needs, starting with the worst problem. They own no shards and serve no reads.
+    /// </summary>
+    /// <param name="responsive">The reachable voting members that are not suspected.</param>
+    /// <param name="votes">The votes of the members.</param>
+    public MemberSet SelectDemoted(MemberSet responsive, Votes votes)
+    {
+        var problems = this;
+        var demoted = MemberSet.Empty;
+        foreach (var member in (Slow & responsive).OrderByDescending(member => problems[member]))
+        {
+            if (votes.IsQuorum(responsive - demoted.With(member)))
+                demoted = demoted.With(member);
+        }
+        return demoted;
+    }
+}
