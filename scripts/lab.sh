@@ -49,6 +49,8 @@ echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname 
 # Many nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
 if [[ "${1:-}" == cells ]]; then
     export DOTNET_TieredCompilation=0 DOTNET_gcServer=0 DOTNET_EnableWriteXorExecute=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
+elif [[ "${1:-}" == health ]]; then
+    export DOTNET_TieredCompilation=0
 elif [[ "${1:-}" == endurance ]]; then
     # The garbage collector keeps its settings, because the run measures memory.
     export DOTNET_TieredCompilation="${DOTNET_TieredCompilation:-0}" DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0

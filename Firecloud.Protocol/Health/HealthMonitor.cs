@@ -63,6 +63,7 @@ internal sealed class HealthMonitor(HealthLimits limits)
     private long _lastSymptomMs;
     private long? _lastSlowMs;
     private long _recoveryMs = MinRecoveryMs;
+    private int _slowDiskMs;
     private bool _hasSlowRoundTrip;
 
     /// <summary>Gets the delays to report to the other members.</summary>
@@ -130,7 +131,13 @@ internal sealed class HealthMonitor(HealthLimits limits)
         if (!isBusy && Compare(delays => delays.PauseMs) is { } pauses)
             return (HealthProblem.SlowProcessor, $"The node's processor is slow: the process pauses for {pauses}.");
         if (Compare(delays => delays.DiskMs) is { } disk)
+        {
+            _slowDiskMs = Delays.DiskMs;
             return (HealthProblem.SlowDisk, $"The node's disk is slow: syncs or reads take {disk}.");
+        }
+        // A demoted replica reads too rarely to affect the median, so one similarly slow read shows that the problem persists.
+        if (Problem == HealthProblem.SlowDisk && sample.ReadMs >= 0.75 * _slowDiskMs)
+            return (Problem, Description);
         if (!isBusy && Compare(delays => delays.RoundTripMs) is { } links)
             return (HealthProblem.SlowNetwork, $"The node's network is slow: a round trip to the nearest member takes {links}.");
         if (Math.Abs(sample.ClockSkewMs) > limits.MaxClockSkewMs)

@@ -265,7 +265,7 @@ internal sealed class Replica
                     SendToReplica(m.From, _acceptor.Handle(m, _configuration.Shards));
                 break;
             case TreeRequest m when m.From != self:
-                if (CanVote)
+                if (CanVote && !IsSyncStalled)
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
             case VersionsRequest m when m.From != self:
@@ -428,7 +428,9 @@ internal sealed class Replica
         Recovery?.OnTick(nowMs);
         if (CanVote)
         {
-            _antiEntropy.OnTick(nowMs);
+            // A stalled replica differs from all others, and the records that it copied would accumulate in memory.
+            if (!IsSyncStalled)
+                _antiEntropy.OnTick(nowMs);
             _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
         }
         CollectOutput();

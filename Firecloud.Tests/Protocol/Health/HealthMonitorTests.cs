@@ -66,6 +66,18 @@ public sealed class HealthMonitorTests
     }
 
     [Fact]
+    public void Monitor_keeps_reporting_a_slow_disk_whose_reads_have_become_rare()
+    {
+        var slowRead = Healthy with { ReadMs = 100 };
+        Run(slowRead, 4000);
+        for (var i = 0; i < 5; i++)
+        {
+            Assert.Equal(HealthProblem.SlowDisk, Run(Healthy, 4000));
+            Run(slowRead, TickMs);
+        }
+    }
+
+    [Fact]
     public void Slow_members_are_demoted_worst_first_and_only_while_the_others_form_a_quorum()
     {
         var slowMaster = default(MemberProblems).With(0, HealthProblem.SlowDisk).With(3, HealthProblem.ClockSkew);

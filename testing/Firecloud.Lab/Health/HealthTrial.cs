@@ -17,7 +17,8 @@ internal sealed class HealthTrial : IAsyncDisposable
 {
     private const double MaxSlowdown = 2;
     private const long MaxDiagnosisMs = 10_000;
-    private static readonly TimeSpan ClientPause = TimeSpan.FromMilliseconds(50);
+    private const long DoctorStartUs = 2_000_000;
+    private static readonly TimeSpan ClientPause = TimeSpan.FromMilliseconds(100);
 
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentQueue<string> _missedTargets = new();
@@ -50,6 +51,7 @@ internal sealed class HealthTrial : IAsyncDisposable
         try
         {
             await trial._load.PrepareAsync();
+            await trial.TakeBackupAsync(); // The first backup compiles code in this process and in the nodes.
             return trial;
         }
         catch (FirecloudException e)
@@ -100,42 +102,43 @@ internal sealed class HealthTrial : IAsyncDisposable
     // Both intervals contain the same commands, so that their latencies are comparable.
     private Task ObserveAsync(FaultPeriod period) =>
         Task.WhenAll(
-            CheckDiagnosisAsync(period),
+            CheckDoctorAsync(period.Node, period.Faulty, findings =>
+                findings.Contains(_scenario.Diagnosis!, StringComparison.Ordinal)
+            ),
             CheckBackupAsync(period.Faulty),
-            CheckRecoveryAsync(period),
+            CheckDoctorAsync(period.Node, period.Recovered, findings => findings.Length == 0),
             CheckBackupAsync(period.Recovered)
         );
 
-    private async Task CheckDiagnosisAsync(FaultPeriod period)
+    // The command starts before the interval, because its start takes the CPU from the nodes.
+    private async Task CheckDoctorAsync(int node, Interval interval, Predicate<string> isExpected)
     {
-        await DelayUntilAsync(period.Faulty.FromUs);
-        var findings = await _store.RunDoctorAsync(_memberOfNode[period.Node]);
-        var elapsedMs = (_nowUs() / 1000) - period.FromMs;
-        if (!findings.Contains(_scenario.Diagnosis!, StringComparison.Ordinal) || elapsedMs > MaxDiagnosisMs)
-            _missedTargets.Enqueue(
-                $"doctor reported '{findings}' for node {Scenario.NodeNames[period.Node]} after {elapsedMs} ms"
-            );
-    }
-
-    private async Task CheckRecoveryAsync(FaultPeriod period)
-    {
-        await DelayUntilAsync(period.Recovered.FromUs);
-        if (await _store.RunDoctorAsync(_memberOfNode[period.Node]) is { Length: > 0 } findings)
-            _missedTargets.Enqueue(
-                $"doctor still reported '{findings}' for node {Scenario.NodeNames[period.Node]} after the fault"
-            );
+        await DelayUntilAsync(interval.FromUs - DoctorStartUs);
+        var deadlineUs = interval.FromUs + ((MaxDiagnosisMs - FaultPeriod.GraceMs) * 1000);
+        string findings;
+        do
+        {
+            findings = await _store.RunDoctorAsync(_memberOfNode[node]);
+        } while (!isExpected(findings) && _nowUs() < deadlineUs);
+        if (_nowUs() >= deadlineUs)
+            _missedTargets.Enqueue($"doctor reported '{findings}' for node {Scenario.NodeNames[node]} at {_nowUs() / 1000} ms");
     }
 
     // The backup must end within the interval, because it could otherwise succeed by outlasting the fault.
     private async Task CheckBackupAsync(Interval interval)
     {
-        using var directory = new WorkDirectory();
         await DelayUntilAsync(interval.FromUs);
-        var result = await LabResult.OfAsync(() => FirecloudBackup.BackupAsync(_library, Path.Combine(directory.Path, "backup")));
+        var result = await TakeBackupAsync();
         if (result.Error is not null || _nowUs() > interval.ToUs)
             _missedTargets.Enqueue(
                 $"the backup that began at {interval.FromUs / 1000} ms ended at {_nowUs() / 1000} ms: {result.Error ?? "done"} {result.Text}"
             );
+    }
+
+    private async Task<LabResult> TakeBackupAsync()
+    {
+        using var directory = new WorkDirectory();
+        return await LabResult.OfAsync(() => FirecloudBackup.BackupAsync(_library, Path.Combine(directory.Path, "backup")));
     }
 
     private void CheckOperations(FaultPeriod period)

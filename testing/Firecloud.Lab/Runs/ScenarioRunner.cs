@@ -45,7 +45,9 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         await using var network = await (
             hasDelays ? LabNetwork.CreateAsync(members, scenario.Profile) : LabNetwork.CreateAsync(members)
         );
-        await using var store = LabStore.Create(storeName, network, members, Settings, scenario.Settings);
+        // The control planes would start during the scenario, and on one machine their CPU time would distort the latencies.
+        var settings = scenario.Settings + (scenario.Diagnosis is null ? "" : "firecloud.advanced.control.enabled = off");
+        await using var store = LabStore.Create(storeName, network, members, Settings, settings);
         await using var nodes = await LabNodes.StartAsync(store, scenario);
         try
         {
@@ -82,7 +84,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout)
             {
                 // Latencies are comparable only if the machine is not saturated.
-                OperationInterval = TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 5 : 100),
+                OperationInterval = TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 5 : 250),
             };
             load.Start();
             await Task.Delay(WarmUp, stop);
