@@ -26,11 +26,13 @@ internal sealed class SyncMarker : IDisposable
     private const int SlotBytes = 16;
     private const int PageBytes = 4096;
 
+    private readonly FileStream _stream;
     private readonly SafeFileHandle _file;
 
     private SyncMarker(string path)
     {
         _file = File.OpenHandle(path, FileMode.Open, FileAccess.ReadWrite, FileShare.ReadWrite | FileShare.Delete);
+        _stream = new FileStream(_file, FileAccess.ReadWrite, bufferSize: 0);
         Number = ReadHighestBatch(path);
     }
 
@@ -68,10 +70,10 @@ internal sealed class SyncMarker : IDisposable
     public void ProbeDisk()
     {
         RandomAccess.Write(_file, EncodeSlot(Number), GetSlotOffset(Number));
-        RandomAccess.FlushToDisk(_file);
+        DurableFiles.Sync(_stream);
     }
 
-    public void Dispose() => _file.Dispose();
+    public void Dispose() => _stream.Dispose();
 
     private static long GetSlotOffset(ulong number) => (long)(number % 2) * PageBytes;
 

@@ -57,7 +57,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
         SampleStreams();
         var configuration = _node.Configuration;
         var view = _membershipView;
-        var usable = view?.Usable ?? [];
+        var usable = view is null ? [] : view.Usable - view.Problems.Stalled;
         return new NodeStatus
         {
             Node = _node.Self,

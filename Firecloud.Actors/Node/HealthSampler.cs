@@ -5,7 +5,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>Collects the measurements from which a node assesses its health. It never waits for the replica or the disk.</summary>
+/// <summary>Collects the measurements from which a node assesses its health. It never waits for the disk.</summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="peers">The transport's state, which includes the lateness of its timer thread.</param>
 /// <param name="intervalMs">The normal time between two samples, in milliseconds.</param>

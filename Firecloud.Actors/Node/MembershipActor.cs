@@ -413,7 +413,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         var reason = _bootstrap.GetNotVotingReason(_node.GetMemberAddress);
         var usable = _reachability.Reachable & _bootstrap.VotingMembers;
         var votes = _node.Configuration.Votes;
-        var demoted = _problems.SelectDemoted(usable - _reachability.Suspected, votes);
+        var demoted = _problems.SelectDemoted(usable, votes);
         var view = new MembershipViewChanged(
             _reachability.Reachable,
             _reachability.Suspected,

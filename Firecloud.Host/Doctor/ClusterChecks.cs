@@ -131,7 +131,7 @@ internal static class ClusterChecks
             yield return new Finding(
                 node.Node,
                 $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd(),
-                "Start any nodes that are down, and fix any link failures that are reported."
+                "Start any nodes that are down, and repair any failed links and stalled disks that are reported."
             );
         }
         else if (status.State != "voting")

@@ -25,10 +25,11 @@ public sealed class StalledDiskTests
         Assert.Contains("disk is stalled", report.Output + report.Errors, StringComparison.Ordinal);
         await cluster.PutAtAsync(0, "key", "written during the stall");
 
-        disks.SetSyncDelay(0, TimeSpan.Zero);
-        await cluster.UntilAsync(1, status => status.Members[0].HealthProblem is null);
         await cluster.Node(1).KillAsync();
-        await cluster.UntilUnreachableAsync(1);
+        await cluster.UntilAsync(2, status => status is { Serving: false, VotesReachable: 2 });
+
+        disks.SetSyncDelay(0, TimeSpan.Zero);
+        await cluster.UntilAsync(2, status => status.Serving);
         await cluster.AssertAtAsync(2, "key", "written during the stall");
     }
 }

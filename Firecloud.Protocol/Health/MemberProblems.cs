@@ -10,19 +10,10 @@ internal readonly record struct MemberProblems
     private ulong Bits { get; init; }
 
     /// <summary>Gets the members whose problem delays their responses.</summary>
-    public MemberSet Slow
-    {
-        get
-        {
-            var slow = MemberSet.Empty;
-            for (var member = 0; member < Votes.MaxMembers; member++)
-            {
-                if (this[member].IsSlow())
-                    slow = slow.With(member);
-            }
-            return slow;
-        }
-    }
+    public MemberSet Slow => Find(problem => problem.IsSlow());
+
+    /// <summary>Gets the members whose votes cannot complete a write.</summary>
+    public MemberSet Stalled => Find(problem => problem == HealthProblem.StalledDisk);
 
     public HealthProblem this[int member] => (HealthProblem)(byte)(Bits >> (member * BitsPerMember));
 
@@ -32,17 +23,28 @@ internal readonly record struct MemberProblems
     /// <summary>
     /// Returns the slow members that no quorum needs, starting with the worst problem. They own no shards and serve no reads.
     /// </summary>
-    /// <param name="responsive">The reachable voting members that are not suspected.</param>
+    /// <param name="usable">The members that are reachable and voting.</param>
     /// <param name="votes">The votes of the members.</param>
-    public MemberSet SelectDemoted(MemberSet responsive, Votes votes)
+    public MemberSet SelectDemoted(MemberSet usable, Votes votes)
     {
         var problems = this;
         var demoted = MemberSet.Empty;
-        foreach (var member in (Slow & responsive).OrderByDescending(member => problems[member]))
+        foreach (var member in (Slow & usable).OrderByDescending(member => problems[member]))
         {
-            if (votes.IsQuorum(responsive - demoted.With(member)))
+            if (votes.IsQuorum(usable - demoted.With(member)))
                 demoted = demoted.With(member);
         }
         return demoted;
+    }
+
+    private MemberSet Find(Predicate<HealthProblem> matches)
+    {
+        var members = MemberSet.Empty;
+        for (var member = 0; member < Votes.MaxMembers; member++)
+        {
+            if (matches(this[member]))
+                members = members.With(member);
+        }
+        return members;
     }
 }

@@ -110,9 +110,9 @@ function describeNode({ status }) {
 // cluster tolerates the failure of any single member, or if no node is serving.
 function findCriticalMembers() {
     const status = [localNode, ...nodes].find(n => n?.status?.serving)?.status;
-    const usable = (status?.members ?? []).filter(m => m.voting && m.reachable);
-    const slowVotes = usable.filter(m => m.slow).reduce((sum, m) => sum + m.votes, 0);
-    return usable.filter(m => !m.slow && status.votesReachable - slowVotes - m.votes < status.votesNeeded).map(m => m.address);
+    const healthy = (status?.members ?? []).filter(m => m.voting && m.reachable && !m.slow);
+    const votes = healthy.reduce((sum, m) => sum + m.votes, 0);
+    return healthy.filter(m => Math.min(votes, status.votesReachable) - m.votes < status.votesNeeded).map(m => m.address);
 }
 
 const formatVotes = status => `reachable votes: ${status.votesReachable}, quorum: ${status.votesNeeded}`;

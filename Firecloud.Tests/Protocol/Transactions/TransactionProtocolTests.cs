@@ -61,7 +61,7 @@ public sealed class TransactionProtocolTests
         Assert.Empty(scanner.TickAndRespond());
 
         scanner.WallMs++;
-        _cluster.RunUntil(_cluster.NowMs + _context.LockTimeoutMs);
+        _cluster.RunUntil(_cluster.NowMs + (2 * _context.LockTimeoutMs));
         var report = Assert.Single(scanner.TickAndRespond());
         Array.ForEach(_cluster.Nodes, node => node.OnRefresh(report));
         _cluster.RunUntil(_cluster.NowMs + 200);

@@ -143,7 +143,7 @@ internal sealed record Scenario(
 
     public DeploymentProfile Profile { get; init; } = DeploymentProfile.Local;
 
-    /// <summary>Gets the text that <c>firecloud doctor</c> must report for each unhealthy node, or null to check nothing.</summary>
+    /// <summary>Gets the text that <c>firecloud doctor</c> must report for each unhealthy node, or null.</summary>
     public string? Diagnosis { get; init; }
 
     /// <summary>Gets the number of additional clients at each node that send commands without a pause.</summary>

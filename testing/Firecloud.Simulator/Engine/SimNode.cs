@@ -91,7 +91,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public ClusterTime ClusterTime => _clock.Read(ClockMs, WallMs);
 
-    /// <summary>Gets a value indicating whether the node has ever known clocks that disagree, without a majority for one.</summary>
+    /// <summary>Gets a value indicating whether the node has ever known clocks that disagree and no majority.</summary>
     public bool HadUncertainTime { get; private set; }
 
     /// <summary>Sets the wall clock to the correct time, or to a time that is wrong by a second or a day.</summary>
