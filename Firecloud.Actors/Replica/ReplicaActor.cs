@@ -395,7 +395,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // Requests would accumulate without a limit while a read blocks this actor. Their senders retransmit them.
         var reads = _node.Reads;
         BlockingActorMailbox.SetFilters(Context, CanRunWithoutDiskAccess, message =>
-            reads.IsStalled && message is Frame or ReplicaRequest or RangePageRequest or ChangesRequest
+            reads.IsStalled && (message is Frame or ReplicaRequest or RangePageRequest or ChangesRequest)
         );
         _diskSpace.Check();
         var self = Self;

@@ -263,7 +263,8 @@ internal sealed record NodeStatus
     public long UptimeMs { get; init; }
 
     /// <summary>
-    /// Returns the votes that the healthy members would have beyond a quorum after the peer with the most votes has failed.
+    /// Returns the number of votes to spare if the healthy peer with the most votes fails. A negative number means that the
+    /// remaining healthy members would not form a quorum.
     /// </summary>
     public int GetSpareVotes()
     {

@@ -31,7 +31,7 @@ internal readonly record struct HealthSample
 
     public bool IsDiskStalled { get; init; }
 
-    /// <inheritdoc cref="ClusterClock.GetSkewMs"/>
+    /// <summary>Gets how far the wall clock is ahead of the cluster time, or behind it if negative, in milliseconds.</summary>
     public long ClockSkewMs { get; init; }
 }
 
@@ -126,7 +126,8 @@ internal sealed class HealthMonitor(HealthLimits limits)
     {
         if (sample.IsDiskStalled)
             return (HealthProblem.StalledDisk, "The node's disk is stalled: a sync or a read does not return.");
-        // A busy process also pauses and responds late, but another owner would be just as busy.
+        // Ignore pauses and slow round trips while the process is busy. Load causes both, and moving the shards to another node
+        // would only move the load.
         var isBusy = _busy.Value > 0;
         if (!isBusy && Compare(delays => delays.PauseMs) is { } pauses)
             return (HealthProblem.SlowProcessor, $"The node's processor is slow: the process pauses for {pauses}.");

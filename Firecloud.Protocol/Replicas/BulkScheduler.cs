@@ -22,7 +22,10 @@ internal sealed class BulkScheduler(Replica replica, Pacer pacer)
     /// <summary>Gets the queue of the records that other cells have sent in the current epoch.</summary>
     public IngestQueue Ingests { get; private set; } = null!;
 
-    /// <summary>Gets the eraser of moved shards, or null if the cluster has one cell or the store is incomplete.</summary>
+    /// <summary>
+    /// Gets the component that deletes the records of shards that have moved to another cell, or null if the cluster has one cell
+    /// or the store has not recovered its data yet.
+    /// </summary>
     public ShardEraser? Eraser { get; private set; }
 
     /// <summary>Gets a value indicating whether bulk work may have changed the store since the latest sync started.</summary>

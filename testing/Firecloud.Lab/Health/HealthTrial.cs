@@ -131,7 +131,7 @@ internal sealed class HealthTrial : IAsyncDisposable
         var result = await TakeBackupAsync();
         if (result.Error is not null || _nowUs() > interval.ToUs)
             _missedTargets.Enqueue(
-                $"the backup that began at {interval.FromUs / 1000} ms ended at {_nowUs() / 1000} ms: {result.Error ?? "done"} {result.Text}"
+                $"the backup that had to succeed by {interval.ToUs / 1000} ms ended at {_nowUs() / 1000} ms: {result.Error ?? "done"} {result.Text}"
             );
     }
 

@@ -71,7 +71,7 @@ internal sealed record ScenarioResult
     /// <summary>Gets the numbers of successful bank operations as text, or null if the scenario has no bank workload.</summary>
     public string? BankSummary { get; init; }
 
-    /// <summary>Gets the effect of each unhealthy node as text, or null if the scenario has no mixed workload.</summary>
+    /// <summary>Gets a summary of how each unhealthy node affected the clients, or null if this was not measured.</summary>
     public string? HealthSummary { get; init; }
 
     /// <summary>Gets descriptions of the missed targets for the diagnosis and isolation of unhealthy nodes.</summary>

@@ -1,5 +1,6 @@
 // A simulated node, which consists of a replica and a coordinator. This class imitates the mailbox, flushing and timers of
 // CoordinatorActor. All protocol logic is the production code.
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;

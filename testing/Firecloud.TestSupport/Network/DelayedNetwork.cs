@@ -70,7 +70,7 @@ internal sealed class DelayedNetwork : IAsyncDisposable
     /// <summary>Sets an additional delay for each packet that a member sends or receives.</summary>
     public void SetExtraDelay(int member, TimeSpan delay) => _extraDelays[member] = delay;
 
-    /// <summary>Returns a command that runs a server in a member's network namespace and with the member's disk.</summary>
+    /// <summary>Wraps a command so that it runs in a member's network namespace and with the member's disk delays.</summary>
     public ProcessStartInfo Wrap(int member, ProcessStartInfo command) =>
         Disks.Wrap(member, Slot.InNamespace(member, command.FileName, [.. command.ArgumentList]));
 

@@ -36,7 +36,7 @@ internal sealed class DelayedDisks
         return disks;
     }
 
-    /// <summary>Returns a command that runs the given command with a member's disk, under the same process ID.</summary>
+    /// <summary>Wraps a command so that a member's disk delays apply to it. The wrapper keeps the command's process ID.</summary>
     public ProcessStartInfo Wrap(int member, ProcessStartInfo command) =>
         Command.Program(Launcher, [GetControlFile(member), _directory, command.FileName, .. command.ArgumentList]);
 

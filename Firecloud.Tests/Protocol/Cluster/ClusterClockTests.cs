@@ -1,9 +1,9 @@
-using Firecloud.Protocol.Health;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Xunit;
 
-namespace Firecloud.Tests.Protocol.Health;
+namespace Firecloud.Tests.Protocol.Cluster;
 
 public sealed class ClusterClockTests
 {
@@ -32,7 +32,7 @@ public sealed class ClusterClockTests
     }
 
     [Theory, InlineData(DayMs), InlineData(-DayMs)]
-    public void Clock_follows_a_step_of_most_members(long stepMs)
+    public void Cluster_time_steps_when_a_majority_of_the_wall_clocks_step(long stepMs)
     {
         Sample(0, 0, 0, 0);
         Sample(0, stepMs, stepMs, 0);
@@ -50,7 +50,7 @@ public sealed class ClusterClockTests
     }
 
     [Theory, InlineData(DayMs, 0), InlineData(0, DayMs)]
-    public void Clock_spans_the_known_clocks_after_a_start_until_a_majority_agrees(long localMs, long otherMs)
+    public void Cluster_time_spans_all_wall_clocks_until_a_majority_first_agrees(long localMs, long otherMs)
     {
         Sample(localMs, otherMs, null, null);
         Assert.Equal((0, DayMs), Read(localMs));

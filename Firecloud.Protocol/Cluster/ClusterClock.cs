@@ -3,18 +3,11 @@
 // docs/internals/protocol.md.
 //
 // The class performs no I/O and reads no clock. MembershipActor and the simulator supply its inputs.
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
-namespace Firecloud.Protocol.Health;
-
-/// <summary>The bounds of the current time, in Unix milliseconds. They are equal while the members' clocks agree.</summary>
-/// <param name="EarliestMs">The time against which expirations are checked.</param>
-/// <param name="LatestMs">The time from which a time to live is measured.</param>
-internal readonly record struct ClusterTime(long EarliestMs, long LatestMs);
-
-/// <summary>Bounds the difference between a wall clock and the local monotonic clock, in milliseconds.</summary>
-internal sealed record ClockOffset(long MinMs, long MaxMs);
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>
 /// Derives the time on which most members agree. Only one thread may update the clock, and any thread may read it.
