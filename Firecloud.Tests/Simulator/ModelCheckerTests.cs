@@ -34,6 +34,8 @@ public sealed class ModelCheckerTests
         ["ReadReturnsExpiredValue"] = "the model has no expiry",
         ["ExpireTooEarly"] = "the model has no expiry",
         ["ExpireLeaseByWallClock"] = "the model has no expiry",
+        ["FollowLocalClock"] = "the model has no expiry",
+        ["TrustLocalClockAtStart"] = "the model has no expiry",
         ["NeverExpireValues"] = "the model has no expiry",
         ["WriteUsesExpiredValue"] = "the model has no expiry",
         ["RetryReturnsStateAfterExpiration"] = "the model has no expiry",
