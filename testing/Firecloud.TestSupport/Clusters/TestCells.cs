@@ -92,8 +92,8 @@ internal static class TestCells
             await cluster.DeclareClusterIdAsync();
         // Retry, because the command is refused if it conflicts with a concurrent map update or arrives before an update that it
         // needs.
-        var reply = await RetryUntilDoneAsync(cluster, node, command);
-        await cluster.UntilAsync(node, status => !reply.Committed!.IsNewerThan(status.Epoch, status.Revision));
+        if ((await RetryUntilDoneAsync(cluster, node, command)).Committed is { } committed)
+            await cluster.UntilAsync(node, status => !committed.IsNewerThan(status.Epoch, status.Revision));
     }
 
     /// <summary>
@@ -122,13 +122,24 @@ internal static class TestCells
     private static async Task<AdminReply> RetryUntilDoneAsync(InProcessCluster cluster, int node, CellRequest command)
     {
         var start = DateTime.UtcNow;
-        AdminReply reply;
-        while ((reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout)) is { Done: false, IsUnknown: false })
+        var mayBeCommitted = false;
+        while (true)
         {
+            var reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout);
+            // On a busy machine, the commit can time out and still succeed. The retries are then refused.
+            mayBeCommitted |= reply.IsUnknown;
+            if (reply.Done || (mayBeCommitted && IsInstalled(command, cluster.Node(node).Configuration.Placement.Map)))
+                return reply;
             Assert.True(DateTime.UtcNow - start < Timeout, reply.Message);
             await Polling.DelayAsync(DateTime.UtcNow - start);
         }
-        Assert.True(reply.Done, reply.Message);
-        return reply;
     }
+
+    private static bool IsInstalled(CellRequest command, ClusterMap map) =>
+        command.Command switch
+        {
+            CellCommand.Add => map.FindCell(command.Members[0]) is not null,
+            CellCommand.Move => command.Shards.All(shard => map.Shards[shard].Cell == command.Cell),
+            _ => false,
+        };
 }
