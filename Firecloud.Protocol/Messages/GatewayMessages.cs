@@ -222,6 +222,9 @@ internal sealed record Reply
         init => Number = value;
     }
 
+    /// <inheritdoc cref="OperationResult.ClockUncertaintyMs"/>
+    public long ClockUncertaintyMs { get; init; }
+
     /// <summary>
     /// Gets the expiration time of the value in Unix milliseconds, if the operation returns it. The time is 0 if there is no
     /// value or the value never expires.
@@ -278,6 +281,7 @@ internal sealed record Reply
             LastDeletion = ReportsDeletion ? VisibleVersion : RecordVersion.None,
             Chosen = _assignedVersion is RecordVersion readVersion ? readVersion : Chosen,
             Number = Number,
+            ClockUncertaintyMs = ClockUncertaintyMs,
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,
             HasExpired = HasExpired,

@@ -162,6 +162,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         var deadlineMs = context.NowMs + timeoutMs;
         var state = default(OperationResult);
         var wallOffsetMs = 0L;
+        var uncertaintyMs = 0L;
         for (var attempt = 0; attempt < MaxOptimisticAttempts && context.NowMs < deadlineMs; attempt++)
         {
             if (!state.ValueKnown)
@@ -169,12 +170,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 var read = new Phase([(key.Key, TransactionStep.WaitingPeek)], timeoutMs) { Filter = Workspace.Filter };
                 yield return read;
                 state = read.Results[0];
-                wallOffsetMs = read.Results[0].OwnerWallMs - context.NowMs;
+                wallOffsetMs = state.OwnerWallMs - context.NowMs;
+                uncertaintyMs = state.ClockUncertaintyMs;
             }
             else
             {
                 // Estimate the shard owner's wall-clock time, because a failed compare-and-set does not return it.
-                state = state with { OwnerWallMs = context.NowMs + wallOffsetMs };
+                state = state with { OwnerWallMs = context.NowMs + wallOffsetMs, ClockUncertaintyMs = uncertaintyMs };
             }
             _result = state.Kind == ResultKind.Done ? Workspace.ReadFailure : state;
             if (_result is not null)

@@ -27,6 +27,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private int _lastKeylessPart = TransactionPart.Whole;
     private int _part;
     private long _wallMs;
+    private long _clockUncertaintyMs;
     private long _readBytes;
     private long _commitBytes;
     private long _treeBytes; // The size of the changed B-trees' nodes that are not stored as separate pages.
@@ -118,7 +119,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _entries[key] = entry;
         var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
         var state = isValid ? Filter(key, hint) : default;
-        entry.Reset(isValid && ReadFailure is null ? state : OperationResult.Applied with { OwnerWallMs = _wallMs });
+        var absent = OperationResult.Applied with { OwnerWallMs = _wallMs, ClockUncertaintyMs = _clockUncertaintyMs };
+        entry.Reset(isValid && ReadFailure is null ? state : absent);
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
 
@@ -251,6 +253,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         {
             key.Reset(key.Read);
             _wallMs = key.WallMs;
+            _clockUncertaintyMs = key.Read.ClockUncertaintyMs;
         }
         _guesses.Clear();
         _commitBytes = 0;

@@ -13,6 +13,7 @@ internal static class GatewayCodec
     private const byte HasExpired = 16;
 
     // The flags in a reply's outcome byte that mark its optional fields.
+    private const byte HasClockUncertainty = 32;
     private const byte HasDelay = 64;
     private const byte HasReadVersion = 128;
 
@@ -354,12 +355,17 @@ internal static class GatewayCodec
             writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
-        var optional = (reply.AssignedVersion.IsNone ? 0 : HasReadVersion) | (reply.DelayMs == 0 ? 0 : HasDelay);
+        var optional =
+            (reply.AssignedVersion.IsNone ? 0 : HasReadVersion)
+            | (reply.DelayMs == 0 ? 0 : HasDelay)
+            | (reply.ClockUncertaintyMs == 0 ? 0 : HasClockUncertainty);
         writer.WriteByte((byte)((byte)reply.Outcome | optional));
         if (!reply.AssignedVersion.IsNone)
             writer.WriteVersion(reply.AssignedVersion);
         if (reply.DelayMs != 0)
             writer.WriteInt32(reply.DelayMs);
+        if (reply.ClockUncertaintyMs != 0)
+            writer.WriteSigned(reply.ClockUncertaintyMs);
         writer.WriteByte(
             (byte)(
                 (reply.Value is null ? 0 : HasValue)
@@ -378,14 +384,18 @@ internal static class GatewayCodec
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
-    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs) ReadOutcome(ref ByteReader reader)
+    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs) ReadOutcome(
+        ref ByteReader reader
+    )
     {
         var bits = reader.ReadByte();
-        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay));
+        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay | HasClockUncertainty));
         if (outcome is < Outcome.Applied or > Outcome.NeedsTree)
             throw new MalformedBytesException($"A reply has the unknown outcome {(byte)outcome}.");
         var readVersion = (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None;
-        return (outcome, readVersion, (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0);
+        var delayMs = (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0;
+        var uncertaintyMs = (bits & HasClockUncertainty) != 0 ? reader.ReadSigned() : 0;
+        return (outcome, readVersion, delayMs, uncertaintyMs);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
@@ -397,7 +407,7 @@ internal static class GatewayCodec
         var ballot = reader.ReadBallot();
         var chosen = reader.ReadVersion();
         var isDone = status == ReplyStatus.Done;
-        var (outcome, readVersion, delayMs) = isDone ? ReadOutcome(ref reader) : default;
+        var (outcome, readVersion, delayMs, uncertaintyMs) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
         var leaseMs = 0L;
         return new Reply
@@ -417,6 +427,7 @@ internal static class GatewayCodec
                 : "",
             Outcome = outcome,
             DelayMs = delayMs,
+            ClockUncertaintyMs = uncertaintyMs,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
             VisibleVersion = isDone ? reader.ReadVersion() : RecordVersion.None,

@@ -52,6 +52,11 @@ internal static class GoldenTransactionMessages
                 $"{Replies} 01 070000000000000009 01 00 00 00 81 {Version} 00 00 0C"
             ),
             (
+                "reply: clock uncertainty",
+                new ReplyBatch(2, [reply with { Outcome = Outcome.Applied, OwnerWallMs = 6, ClockUncertaintyMs = 2 }]),
+                $"{Replies} 01 070000000000000009 01 00 00 00 21 04 00 00 0C"
+            ),
+            (
                 "locked record",
                 new RecordsResponse(2, 7, [new KeyedRecord(key, new StoredRecord(locked, IsUnaccepted: false))]),
                 $"0117 0000000000000000 02 0700000000000000 01 02676F A0 {Version} 40 {Id} {Version} 08 FA01 {Version} 0C 00 00"

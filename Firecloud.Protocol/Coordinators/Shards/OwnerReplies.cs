@@ -138,6 +138,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             AssignedVersion = readVersion,
             VisibleVersion = record.Value is not null ? record.VisibleVersion : GetDeletionVersion(record),
             OwnerWallMs = wallMs,
+            ClockUncertaintyMs = Math.Max(0, wallMs - context.WallMs),
         };
 
     private Reply FromCurrentRecord(Request request, Record record, Outcome outcome) =>

@@ -107,7 +107,8 @@ internal sealed class KeyTransaction
     public OperationResult Run(Operation operation, int maxValueBytes, long wallMs)
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
-        if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
+        var earliestMs = wallMs - _initial.ClockUncertaintyMs;
+        if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= earliestMs)
         {
             _record = Record.None;
             _expiry = ExpiryRule.None;
@@ -139,7 +140,7 @@ internal sealed class KeyTransaction
             LeaseMs = operation.ReturnsExpiry ? _record.LeaseMs : 0,
         };
         var returnsTime = operation.IsRead && !operation.IsGet;
-        return returnsTime ? result with { OwnerWallMs = wallMs } : result;
+        return returnsTime ? result with { OwnerWallMs = wallMs, ClockUncertaintyMs = _initial.ClockUncertaintyMs } : result;
     }
 
     private void UpdateExpiry(Operation operation)

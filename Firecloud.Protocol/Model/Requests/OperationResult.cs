@@ -93,6 +93,14 @@ internal readonly record struct OperationResult(ResultKind Kind)
     }
 
     /// <summary>
+    /// Gets how far the actual time may be behind <see cref="OwnerWallMs"/>, in milliseconds. It is 0 while the clocks agree.
+    /// </summary>
+    internal long ClockUncertaintyMs { get; init; }
+
+    /// <summary>Gets the time against which the shard owner checked expirations, in Unix milliseconds.</summary>
+    internal long OwnerEarliestMs => OwnerWallMs - ClockUncertaintyMs;
+
+    /// <summary>
     /// Gets the expiration time of the value in Unix milliseconds, if the operation requested it. The time is 0 if there is no
     /// value or the value never expires.
     /// </summary>

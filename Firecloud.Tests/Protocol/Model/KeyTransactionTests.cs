@@ -65,6 +65,21 @@ public class KeyTransactionTests
         Assert.Null(transaction.CommitOperation);
     }
 
+    [Fact]
+    public void Expiration_between_the_bounds_of_the_cluster_time_has_not_passed()
+    {
+        var owner = CreateOwner(0);
+        owner.Proposer.Context.ClockUncertaintyMs = 60_000;
+        var read = owner.Run(10, TransactionStep.WaitingPeek).ToResult();
+        var transaction = new KeyTransaction(read);
+
+        transaction.Run(Make.Put("v") with { ExpiresAt = Now + 1000 }, 100, read.OwnerWallMs);
+        var peek = transaction.Run(TransactionStep.WaitingPeek, 100, read.OwnerWallMs);
+
+        Assert.Equal("v", Make.Text(peek.Value));
+        Assert.Equal(1000, peek.ExpiresAt - peek.OwnerEarliestMs);
+    }
+
     private static readonly Gen<Operation> Operations = Gen.OneOf(
         Gen.Const(Operation.Get with { ReturnsExpiry = true }),
         Gen.Select(Gen.Int[0, 20], Gen.Bool)

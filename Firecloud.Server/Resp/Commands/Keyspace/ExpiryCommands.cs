@@ -131,7 +131,7 @@ internal static class ExpiryCommands
             else if (get.Result.ExpiresAt is var expiresAt && expiresAt == 0)
                 writer.Integer(-1);
             else
-                writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - get.Result.OwnerWallMs), unitMs));
+                writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - get.Result.OwnerEarliestMs), unitMs));
         };
     }
 

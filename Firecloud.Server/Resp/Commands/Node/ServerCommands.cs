@@ -57,7 +57,7 @@ internal static class ServerCommands
         {
             Group = Group,
             Since = "2.6.0",
-            Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
+            Summary = "Returns the cluster time as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => WriteTime(writer, call.Server.Node.ClusterNow),
             // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
             RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
