@@ -20,8 +20,9 @@ public sealed class FirecloudServers : IAsyncDisposable
     // The servers stop in the reverse of their start order. Client connections therefore close before the HTTP server flushes its
     // telemetry, which can be slow.
     private readonly Stack<IAsyncDisposable> _running = [];
+    private readonly Lazy<Task> _stopping;
 
-    private FirecloudServers() { }
+    private FirecloudServers() => _stopping = new(StopAsync);
 
     /// <summary>Gets the endpoint of the Redis protocol server, or null if <c>firecloud.resp.listen</c> is not set.</summary>
     public IPEndPoint? RespEndPoint => Resp?.Address;
@@ -61,6 +62,7 @@ public sealed class FirecloudServers : IAsyncDisposable
                 servers.Resp = servers.Track(await RespServer.StartAsync(system, node, users));
             if (settings.Access.TextClient is not null)
                 servers.Track(await Kv739Server.StartAsync(system, node));
+            node.Drain.StopServers = () => servers._stopping.Value;
             return servers;
         }
         catch
@@ -70,9 +72,14 @@ public sealed class FirecloudServers : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops the servers and closes their client connections. The node keeps running.</summary>
-    public async ValueTask DisposeAsync()
+    /// <summary>Completes the commands in progress, closes the connections and stops the servers. The node keeps running.</summary>
+    /// <remarks>The coordinated shutdown of the node's actor system also stops the servers.</remarks>
+    public ValueTask DisposeAsync() => new(_stopping.Value);
+
+    private async Task StopAsync()
     {
+        if (Resp is not null)
+            await Resp.DrainAsync();
         while (_running.TryPop(out var server))
             await server.DisposeAsync();
     }

@@ -7,6 +7,7 @@ source "$root/scripts/config.sh"
 read -r -a servers <<< "${FIRECLOUD_SERVERS//,/ }"
 read -r -a votes <<< "${FIRECLOUD_VOTES//,/ }"
 read -r -a resp_ports <<< "${FIRECLOUD_RESP_PORTS//,/ }"
+read -r -a sentinel_ports <<< "${FIRECLOUD_SENTINEL_PORTS//,/ }"
 read -r -a http_ports <<< "${FIRECLOUD_HTTP_PORTS//,/ }"
 # The servers that "launch.sh grow" has added follow the initial servers. Each line of the file has an address and two TCP ports.
 initial_servers=("${servers[@]}")
@@ -146,7 +147,8 @@ run_remote() {
     local index="$1" command
     shift
     printf -v command '%q ' env FIRECLOUD_HERE="$index" FIRECLOUD_SERVERS="${servers[*]}" FIRECLOUD_VOTES="${votes[*]}" \
-        FIRECLOUD_RESP_PORTS="${resp_ports[*]}" FIRECLOUD_HTTP_PORTS="${http_ports[*]}" "$@"
+        FIRECLOUD_RESP_PORTS="${resp_ports[*]}" FIRECLOUD_SENTINEL_PORTS="${sentinel_ports[*]}" \
+        FIRECLOUD_HTTP_PORTS="${http_ports[*]}" "$@"
     ssh -n -o BatchMode=yes "${servers[$index]%:*}" "cd $(printf %q "$FIRECLOUD_REMOTE_FOLDER") && $command"
 }
 

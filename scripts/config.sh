@@ -8,6 +8,11 @@ FIRECLOUD_SERVERS="${FIRECLOUD_SERVERS:-127.0.0.1:8808 127.0.0.1:8809 127.0.0.1:
 # The votes of each server, in the same order. If empty, the first server has 2 votes and is the master, and all others have 1.
 FIRECLOUD_VOTES="${FIRECLOUD_VOTES:-}"
 
+# The TCP port on which each server acts as a Redis Sentinel, in the same order, or "none". The default ports apply only
+# together with the default ports of the Redis protocol, so that several clusters can run on one machine.
+if [[ -z "${FIRECLOUD_RESP_PORTS:-}" ]]; then FIRECLOUD_SENTINEL_PORTS="${FIRECLOUD_SENTINEL_PORTS:-7479 7480 7481 7482}"; fi
+FIRECLOUD_SENTINEL_PORTS="${FIRECLOUD_SENTINEL_PORTS:-none}"
+
 # The TCP port of the Redis protocol for each server, in the same order. A server without a port does not serve the protocol.
 # Use "none" to disable the protocol on all servers.
 FIRECLOUD_RESP_PORTS="${FIRECLOUD_RESP_PORTS:-7379 7380 7381 7382}"

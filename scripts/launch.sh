@@ -31,6 +31,9 @@ write_config() {
         fi
         print_line "  storage.data-dir = \"$(data_dir "$1")\""
         if [[ "${resp_ports[$1]:-none}" != none ]]; then print_line "  resp.listen = \"${servers[$1]%:*}:${resp_ports[$1]}\""; fi
+        if [[ "${resp_ports[$1]:-none}" != none && "${sentinel_ports[$1]:-none}" != none ]]; then
+            print_line "  resp.sentinel.listen = \"${servers[$1]%:*}:${sentinel_ports[$1]}\""
+        fi
         if [[ "${http_ports[$1]:-none}" != none ]]; then print_line "  http.listen = \"${servers[$1]%:*}:${http_ports[$1]}\""; fi
         print_line "}"
     } > "$(config_file "$1")"

@@ -108,6 +108,7 @@ TABLE
     compgen -G "/usr/share/fonts/*/*" > /dev/null || print_line fonts-liberation
     if [[ "$suite" == soak ]]; then
         /usr/bin/python3 -c "import celery" 2> /dev/null || print_line python3-celery
+        [[ -x /usr/sbin/haproxy ]] || print_line haproxy
         command -v sidekiq > /dev/null || print_line ruby-sidekiq
     fi
 }

@@ -17,6 +17,8 @@
 //   receives  RefreshRequest, PromisedBallots  replicas              Keys to rewrite; the promises of the local replica.
 //   sends     RefreshResponse                  replicas              The result of a RefreshRequest.
 //   both      AnnouncementBatch                coordinators          The shards that the sender owns. Also sent to clients.
+//   both      HandOverBatch                    coordinators          Claims and releases of shards.
+//   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
@@ -34,6 +36,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
@@ -151,6 +154,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);
                 break;
+            case PauseForEpoch pause:
+                _coordinator.PauseForEpoch(pause.Epoch, pause.OnPaused);
+                break;
+            case StopServing:
+                Sender.Tell(TryStopServing(), Self);
+                break;
             case Tick:
                 OnTick();
                 break;
@@ -194,6 +203,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case AnnouncementBatch batch when batch.From != _node.Self:
                 _coordinator.OnAnnouncements(batch);
+                break;
+            case HandOverBatch batch when HasSenderAddressOf(batch.From):
+                _coordinator.OnHandOvers(batch);
                 break;
             case ActivityReport activity:
                 _load.Pacer.OnReport(activity.PrincipalIds);
@@ -303,12 +315,15 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             SendToReplicas(members, request);
         foreach (var (owner, batch) in output.ToCoordinator)
             ForwardToOwner(owner, batch);
+        foreach (var (member, batch) in output.HandOvers)
+            _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
         foreach (var (member, response) in output.RefreshResponses)
             _node.Peers[member].Replica.Tell(member == _node.Self ? response : _node.Encode(response), ActorRefs.NoSender);
         _replies.SendQueued();
         foreach (var (gateway, batch) in output.ToGateway)
             _replies.Send(gateway.GetAddress<IActorRef>(), batch);
         _otherCells.Flush(NowMs);
+        output.OnPaused?.Invoke();
         ScheduleRecheck();
         DecodeQueuedClientFrames();
     }
@@ -391,7 +406,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _lastAnnounceMs = 0;
         _membershipView = view;
         _coordinator.IsReady = view.State != NodeState.Waiting;
-        _coordinator.SetReachable(view.Usable, view.Avoided | view.WarmingUp.Without(_node.Self));
+        _coordinator.SetInstallingMembers(view.Installing);
+        _coordinator.SetReachable(view.Usable, view.Suspected, view.Demoted, view.WarmingUp.Without(_node.Self));
         _coordinator.SetDiskFullMembers(view.Full);
         ReleaseStartupRequests();
     }
@@ -436,11 +452,25 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void AnnounceOwnedShards()
     {
-        if (_coordinator.TakeAnnouncements() is not { } announcements)
-            return;
+        if (_coordinator.TakeAnnouncements() is { } announcements)
+            Announce(announcements, _coordinator.GetRecentGateways());
+    }
+
+    private bool TryStopServing()
+    {
+        if (_coordinator.TryStop() is not { } announcements)
+            return false;
+        var peers = PeerDirectory.For(Context.System);
+        var gateways = _coordinator.GetAllGateways();
+        Announce(announcements, gateways.Where(gateway => peers.IsReachable(gateway.GetAddress<IActorRef>().Path.Address)));
+        return true;
+    }
+
+    private void Announce(AnnouncementBatch announcements, IEnumerable<ReplyTarget> gateways)
+    {
         var frame = _node.Encode(announcements);
         SendToOtherCoordinators(frame);
-        foreach (var gateway in _coordinator.GetRecentGateways().Select(target => target.GetAddress<IActorRef>()))
+        foreach (var gateway in gateways.Select(target => target.GetAddress<IActorRef>()))
         {
             if (!_node.IsMemberAddress(gateway.Path.Address))
                 gateway.Tell(frame, Self);

@@ -247,9 +247,21 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     // detects the new configuration through heartbeats.
     private void Broadcast(ConfigurationRecord chosen)
     {
-        _node.Peers[_node.Self].Replica.Tell(new ConfigurationUpdate(chosen), ActorRefs.NoSender);
-        var frame = _node.Encode(new ConfigurationUpdate(chosen));
-        foreach (var peer in _node.Others)
+        var current = _node;
+        if (chosen.Configuration.Epoch == current.Configuration.Epoch)
+        {
+            Send(current, chosen);
+            return;
+        }
+        var pause = new PauseForEpoch(chosen.Configuration.Epoch, () => Send(current, chosen));
+        current.Peers[current.Self].Coordinator.Tell(pause, ActorRefs.NoSender);
+    }
+
+    private static void Send(NodeContext sender, ConfigurationRecord chosen)
+    {
+        sender.Peers[sender.Self].Replica.Tell(new ConfigurationUpdate(chosen), ActorRefs.NoSender);
+        var frame = sender.Encode(new ConfigurationUpdate(chosen));
+        foreach (var peer in sender.Others)
             peer.Membership.Tell(frame, ActorRefs.NoSender);
     }
 

@@ -91,13 +91,27 @@ public sealed class FirecloudNode : IExtension, IStore
                 ? created.Result
                 : throw CreateStartFailure(created.Exception?.InnerException);
 #pragma warning restore RS0030
+        Drain = new NodeDrain(system, _supervisor, _coordinator);
+        Drain.Register();
         new LocalNode(this, () => [Address, .. Configuration.Members]) { GetClusterId = () => _context.ClusterId }.Register(
             system
         );
     }
 
     /// <summary>Gets the actor system in which the node runs. The node stops when this system terminates.</summary>
+    /// <remarks>In a coordinated shutdown, the node first hands over its shards and completes its requests.</remarks>
     public ActorSystem System { get; }
+
+    internal NodeDrain Drain { get; }
+
+    /// <inheritdoc cref="ServiceView"/>
+    internal ServiceView Service => _context.Service;
+
+    /// <summary>Gets the reason of an outage that has exceeded the grace period for Redis clients, or null.</summary>
+    internal string? LastingOutage =>
+        Service is { Outage: { } outage } service && Time.MonotonicMs() - service.OutageSinceMs >= Settings.Resp.OutageGraceMs
+            ? outage
+            : null;
 
     /// <summary>Gets the settings of the node.</summary>
     internal NodeSettings Settings => _context.Settings;
@@ -218,6 +232,7 @@ public sealed class FirecloudNode : IExtension, IStore
               members = {{Hocon.List(settings.Configuration.Members)}}
               advanced.maximum-frame-size = {{maxFrameBytes}}
             }
+            akka.coordinated-shutdown.phases.{{NodeDrain.Phase}}.timeout = {{NodeDrain.TimeoutSeconds + 1}} s
             """
         );
         // Omit the firecloud defaults, because they would override the security settings of a fallback that the caller adds.
@@ -322,6 +337,9 @@ public sealed class FirecloudNode : IExtension, IStore
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);
     }
+
+    /// <summary>Reports the addresses of this node's Redis listeners to all members.</summary>
+    internal void Advertise(RedisAddresses addresses) => _supervisor.Tell(addresses, ActorRefs.NoSender);
 
     /// <summary>Sends published messages to the other members. The caller delivers them to the local subscribers.</summary>
     internal void Publish(Publication publication) => _context.Peers[_context.Self].PubSub.Tell(publication, ActorRefs.NoSender);

@@ -43,6 +43,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private readonly HealthSampler _healthSampler;
     private readonly HealthMonitor _health;
+    private readonly RedisAddresses[] _redisAddresses = [.. Enumerable.Repeat(RedisAddresses.None, Votes.MaxMembers)];
     private MemberProblems _problems;
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
@@ -115,6 +116,16 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             case AdminRequest { Command: AdminCommand.Bootstrap }:
                 Sender.Tell(Bootstrap(), Self);
                 break;
+            case AnnounceShutdown:
+                _log.Info("F220 This node is shutting down. It hands over its shards and completes its requests first.");
+                _node.Counters.HealthDescription = "The node is shutting down.";
+                _problems = _problems.With(_node.Self, HealthProblem.Shutdown);
+                RepeatHeartbeatResponses();
+                break;
+            case RedisAddresses addresses:
+                SetRedisAddresses(_node.Self, addresses);
+                RepeatHeartbeatResponses();
+                break;
             case PeerReachable peer:
                 OnReachabilityChanged(peer.Peer, true);
                 break;
@@ -166,16 +177,18 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             return;
         _lastView = null;
         _log.Info("F201 The cluster configuration has changed: {Configuration}", _node.Configuration);
+        var unchangedMembers = _node.Configuration.GetUnchangedMembers(previous);
+        var responding = (_reachability.Reachable - _reachability.Suspected) | _reachability.Installing;
         (_reachability, _lastHeartbeats) = CreateReachabilityState();
+        _reachability.Installing = (responding & unchangedMembers).Without(_node.Self);
         _immediateHeartbeatsSent = [];
         IndexMembers();
         _bootstrap = CreateBootstrap(installed.Store);
-        var unchangedMembers = MemberSet.Empty;
-        for (var i = 0; i < Math.Min(previous.Members.Count, _node.Configuration.Members.Count); i++)
-            if (_node.Configuration.Members[i].HasSameStore(previous.Members[i]))
-                unchangedMembers = unchangedMembers.With(i);
         foreach (var member in (previous.Votes.AllMembers - unchangedMembers).Without(_node.Self))
+        {
             _problems = _problems.With(member, HealthProblem.None);
+            SetRedisAddresses(member, RedisAddresses.None);
+        }
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
         SendHeartbeatsIfDue();
@@ -204,6 +217,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void AssessHealth()
     {
         UpdateClusterTime();
+        if (_problems[_node.Self] == HealthProblem.Shutdown)
+            return;
         var others = (_reachability.Reachable & _bootstrap.VotingMembers).Without(_node.Self);
         _health.Update(_healthSampler.Take(), others, _node.Configuration.Votes, NowMs);
         _node.Counters.HealthDescription = _health.Description ?? _node.Counters.HealthDescription;
@@ -280,8 +295,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         {
             HeartbeatSentMs = heartbeat.SentMs,
             WallMs = _node.Time.UnixMs(),
-            Problem = _health.Problem,
+            Problem = _problems[_node.Self],
             Delays = _health.Delays,
+            RedisAddresses = _redisAddresses[_node.Self],
         };
         _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(response), ActorRefs.NoSender);
     }
@@ -302,12 +318,22 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _reachability.OnResponseReceived(response.From);
         _bootstrap.OnHeartbeatResponse(response);
         _problems = _problems.With(response.From, response.Problem);
+        SetRedisAddresses(response.From, response.RedisAddresses);
         _health.OnHeartbeatResponse(response.From, response.Delays, nowMs - response.HeartbeatSentMs);
         // The cluster time must include this member's clock before the member counts towards a quorum.
         _node.Clock.OnSample(response.From, response.WallMs, response.HeartbeatSentMs, nowMs);
         UpdateClusterTime();
         if (_bootstrap.StaleStoreReason is { } reason)
             _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
+    }
+
+    private void SetRedisAddresses(int member, RedisAddresses addresses)
+    {
+        if (_redisAddresses[member] == addresses)
+            return;
+        _redisAddresses[member] = addresses;
+        if (_lastView is not null)
+            _node.Service = _node.Service.Update(_node, _lastView, _redisAddresses);
     }
 
     // Handles a frame from a different epoch. If the sender is behind this node, sends it the local configuration. If the sender
@@ -429,6 +455,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         {
             Declaring = _bootstrap.DeclaringMembers,
             WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected | demoted, votes, NowMs),
+            Installing = _reachability.Installing,
             Problems = _problems,
             Demoted = demoted,
         };
@@ -439,6 +466,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             RepeatHeartbeatResponses();
         LogViewChanges(view);
         _node.ClusterId = view.ClusterId;
+        _node.Service = _node.Service.Update(_node, view, _redisAddresses);
         _lastView = view;
         var localPeer = _node.Peers[_node.Self];
         localPeer.Replica.Tell(view, Self);

@@ -214,7 +214,7 @@ internal sealed class NodeActor : UntypedActor
             case AdminRequest { Command: AdminCommand.ForceRecovery }:
                 _node.Peers[_node.Self].Replica.Forward(message);
                 break;
-            case AdminRequest:
+            case AdminRequest or AnnounceShutdown or RedisAddresses:
                 _membership.Forward(message);
                 break;
             case IssuedCommand:
@@ -312,6 +312,9 @@ internal sealed class NodeActor : UntypedActor
             _ = CoordinatedShutdown.Get(Context.System).Run(BrokenInvariant.Instance);
             return Directive.Stop;
         });
+
+    /// <summary>Returns true if the node can no longer serve when it shuts down for the given reason.</summary>
+    public static bool IsFatal(CoordinatedShutdown.Reason? reason) => reason is RemovedFromCluster or BrokenInvariant;
 
     private sealed class RemovedFromCluster : CoordinatedShutdown.Reason
     {

@@ -68,6 +68,9 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>A function that lists this node's pub/sub subscriptions, or null if there is none.</summary>
     public volatile Func<SubscriptionQuery, SubscriptionPage>? Subscriptions;
 
+    /// <summary>The latest view for Redis clients and load balancers.</summary>
+    public volatile ServiceView Service = new() { Outage = "The node is starting.", OutageSinceMs = time.MonotonicMs() };
+
     /// <summary>The latest view of the other cells, or null until the coordinator has started.</summary>
     public volatile CellView? OtherCells;
 
@@ -289,6 +292,13 @@ internal sealed class NodeContext
     {
         get => _shared.Subscriptions;
         set => _shared.Subscriptions = value;
+    }
+
+    /// <summary>Gets or sets the latest view for Redis clients, which the membership actor maintains.</summary>
+    public ServiceView Service
+    {
+        get => _shared.Service;
+        set => _shared.Service = value;
     }
 
     /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains.</summary>

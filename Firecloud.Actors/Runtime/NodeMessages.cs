@@ -49,6 +49,9 @@ internal sealed record MembershipViewChanged(
     /// </summary>
     public MemberSet WarmingUp { get; init; }
 
+    /// <summary>Gets the members that responded in the previous epoch and have not responded in this one yet.</summary>
+    public MemberSet Installing { get; init; }
+
     /// <summary>Gets the health problem that each member last reported.</summary>
     public MemberProblems Problems { get; init; }
 
@@ -99,6 +102,17 @@ internal sealed record StaleStoreDetected(ulong StoreId, string Reason);
 /// <summary>Sent by the coordinator when the set of shards that it owns has changed.</summary>
 /// <param name="Shards">All shards that the coordinator now owns, in ascending order.</param>
 internal sealed record ShardsOwned(IReadOnlyList<int> Shards);
+
+/// <summary>Tells the membership actor to report to the other members that this node is about to stop.</summary>
+internal sealed record AnnounceShutdown;
+
+/// <summary>Tells the coordinator to stop serving. It responds with true when it has completed its writes.</summary>
+internal sealed record StopServing;
+
+/// <summary>Tells the coordinator to pause all shards before a new epoch is distributed.</summary>
+/// <param name="Epoch">The new epoch.</param>
+/// <param name="OnPaused">A callback that distributes the epoch. It runs on the coordinator's thread.</param>
+internal sealed record PauseForEpoch(uint Epoch, Action OnPaused);
 
 /// <summary>Sent by the replica when its store has failed and can no longer be used.</summary>
 /// <param name="Reason">A human-readable description of the failure.</param>

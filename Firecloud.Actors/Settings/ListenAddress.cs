@@ -45,6 +45,12 @@ internal sealed class ListenAddress
             );
     }
 
+    /// <summary>Returns the address under which other machines reach the listener.</summary>
+    /// <param name="memberHost">The host of the node's UDP address, which replaces a wildcard.</param>
+    /// <param name="boundPort">The port to which the listener is bound.</param>
+    public string GetReachableAddress(string memberHost, int boundPort) =>
+        $"{(_host is "*" or "0.0.0.0" or "[::]" ? memberHost : _host)}:{boundPort}";
+
     /// <summary>Resolves the host name and returns the endpoint to bind to.</summary>
     /// <exception cref="ConfigurationException">The host name cannot be resolved.</exception>
     public async Task<IPEndPoint> ResolveAsync()

@@ -1,3 +1,4 @@
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -10,6 +11,15 @@ internal sealed class RespSettings
     internal RespSettings(ConfigReader reader)
     {
         Listen = ListenAddress.Read(reader, "resp.listen");
+        AdvertisedAddress = ReadAdvertisedAddress(reader, "resp.advertise");
+        SentinelListen = ListenAddress.Read(reader, "resp.sentinel.listen");
+        if (SentinelListen is not null && Listen is null)
+            throw reader.InvalidSetting("resp.sentinel.listen", SentinelListen.Text, "requires firecloud.resp.listen.");
+        AdvertisedSentinelAddress = ReadAdvertisedAddress(reader, "resp.sentinel.advertise");
+        SentinelServiceName = reader.ReadString("resp.sentinel.service-name");
+        if (SentinelServiceName.Length == 0 || SentinelServiceName.Any(char.IsWhiteSpace))
+            throw reader.InvalidSetting("resp.sentinel.service-name", SentinelServiceName, "must be a name without spaces.");
+        OutageGraceMs = reader.ReadMilliseconds("advanced.resp.outage-grace", 0, 86_400_000);
         MaxClients = reader.ReadInt("resp.max-clients", 1, 1_000_000);
         MaxUnauthenticatedConnections = reader.ReadInt("advanced.resp.max-unauthenticated-connections", 1, 100_000);
         MaxPipeline = reader.ReadInt("advanced.resp.max-pipeline", 1, 65_536);
@@ -31,6 +41,21 @@ internal sealed class RespSettings
 
     /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>
     public ListenAddress? Listen { get; }
+
+    /// <summary>Gets the address that Sentinel reports for the RESP listener, or null to derive it.</summary>
+    public string? AdvertisedAddress { get; }
+
+    /// <summary>Gets the address of the Sentinel listener, or null if the listener is disabled.</summary>
+    public ListenAddress? SentinelListen { get; }
+
+    /// <summary>Gets the address that the other nodes report for the Sentinel listener, or null to derive it.</summary>
+    public string? AdvertisedSentinelAddress { get; }
+
+    /// <summary>Gets the name under which Sentinel clients look up the cluster.</summary>
+    public string SentinelServiceName { get; }
+
+    /// <summary>Gets the time for which a node that cannot serve keeps its clients, in milliseconds.</summary>
+    public int OutageGraceMs { get; }
 
     /// <summary>Gets the limits of Lua scripts.</summary>
     public ScriptSettings Scripts { get; }
@@ -74,4 +99,15 @@ internal sealed class RespSettings
 
     /// <summary>Gets a value indicating whether the FLUSHALL command is allowed.</summary>
     public bool AllowsFlush { get; }
+
+    private static string? ReadAdvertisedAddress(ConfigReader reader, string key)
+    {
+        var text = reader.ReadString(key);
+        if (text.Length == 0)
+            return null;
+        var isValid = HostPort.ParseOrGetError(text, out var host, out var port) is null && HostPort.IsHost(host);
+        return isValid
+            ? $"{host}:{port}"
+            : throw reader.InvalidSetting(key, text, "not a valid address. Use host:port, for example db1.example.com:7379.");
+    }
 }

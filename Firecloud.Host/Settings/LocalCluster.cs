@@ -23,6 +23,9 @@ internal sealed class LocalCluster(int portOffset = 0)
     /// <summary>Gets the address of each node's Redis listener.</summary>
     public string[] RespAddresses => field ??= GetListeners("firecloud.resp.listen");
 
+    /// <summary>Gets the address of each node's Sentinel listener.</summary>
+    public string[] SentinelAddresses => field ??= GetListeners("firecloud.resp.sentinel.listen");
+
     /// <summary>Gets the address of each node's HTTP listener.</summary>
     public string[] HttpAddresses => field ??= GetListeners("firecloud.http.listen");
 
@@ -33,6 +36,7 @@ internal sealed class LocalCluster(int portOffset = 0)
             $"""
             firecloud.members = {Hocon.List(Members)}
             firecloud.resp.listen = "{RespAddresses[node]}"
+            firecloud.resp.sentinel.listen = "{SentinelAddresses[node]}"
             firecloud.http.listen = "{HttpAddresses[node]}"
             """
         );
@@ -44,7 +48,13 @@ internal sealed class LocalCluster(int portOffset = 0)
         Members
             .Where(address => !CanBind(address, SocketType.Dgram))
             .Select(address => $"UDP {address}")
-            .Concat(RespAddresses.Concat(HttpAddresses).Where(a => !CanBind(a, SocketType.Stream)).Select(a => $"TCP {a}"));
+            .Concat(
+                RespAddresses
+                    .Concat(SentinelAddresses)
+                    .Concat(HttpAddresses)
+                    .Where(a => !CanBind(a, SocketType.Stream))
+                    .Select(a => $"TCP {a}")
+            );
 
     /// <summary>Returns a cluster with a higher port offset whose ports are all free, or null if none is found.</summary>
     public LocalCluster? FindAlternative()

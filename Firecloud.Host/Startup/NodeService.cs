@@ -71,8 +71,7 @@ internal sealed class NodeService(
     {
         if (_spare is { Completion.IsFaulted: true })
             await _spare.Completion; // Rethrows the error that stopped the spare from starting as a member.
-        // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because the
-        // .NET client or the node that forwarded a request retries it on another node.
+        // The coordinated shutdown drains the node and its servers.
         if (_system is { WhenTerminated.IsCompleted: false })
             await CoordinatedShutdown.Get(_system).Run(CoordinatedShutdown.ClrExitReason.Instance);
     }
@@ -126,6 +125,8 @@ internal sealed class NodeService(
             var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
             _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
         }
+        if (resp?.SentinelAddress is { } sentinel)
+            _log.LogInformation(332, "Listening for Redis Sentinel clients on {Address}.", sentinel);
         if (http is not null)
         {
             var scheme = settings.Security.Certificate.Length > 0 ? "https" : "http";

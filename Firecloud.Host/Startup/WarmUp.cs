@@ -24,6 +24,7 @@ internal static class WarmUp
     /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
+        PromoteStartupObjects();
         var placement = node.Configuration.Placement;
         var shard = placement.Map.GetShards(placement.Cell).FirstOrDefault();
         var key = ReservedKeys.CreateInShard((uint)shard, [.. "first "u8, (byte)node.Settings.Self]);
@@ -50,6 +51,14 @@ internal static class WarmUp
         await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
         await WaitForMembersAsync(node);
         node.IsWarmingUp = false;
+    }
+
+    // Moves the long-lived objects of the startup to the oldest generation before the node owns shards. Otherwise, the first
+    // collections under load would copy them, and could pause the node until the other members fail over.
+    private static void PromoteStartupObjects()
+    {
+        for (var generation = 0; generation < GC.MaxGeneration; generation++)
+            GC.Collect();
     }
 
     // Waits for the other members to connect and announce their ballots. Otherwise, this node could execute client writes with

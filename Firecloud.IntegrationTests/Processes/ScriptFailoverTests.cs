@@ -20,7 +20,7 @@ public sealed class ScriptFailoverTests(SharedCluster shared)
         return value
         """;
 
-    private static readonly string[] Refusals = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY"];
+    private static readonly string[] Refusals = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY", "LOADING"];
 
     [Fact]
     public async Task Script_increments_are_applied_once_when_all_nodes_run_them_and_nodes_are_killed()

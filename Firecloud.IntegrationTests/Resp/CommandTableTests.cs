@@ -1,5 +1,6 @@
 using System.Text;
 using System.Text.RegularExpressions;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -73,10 +74,13 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void RespErrors_avoid_the_prefixes_that_trigger_automatic_retries_in_Redis_clients()
+    public void Only_a_refusal_has_a_prefix_that_triggers_automatic_retries_in_Redis_clients()
     {
         string[] retried = ["LOADING", "TRYAGAIN", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "MOVED", "ASK"];
-        Assert.Empty(RespErrors.Prefixes.Select(w => w.Prefix).Intersect(retried));
+        Assert.Equal(["LOADING"], RespErrors.Prefixes.Select(w => w.Prefix).Intersect(retried));
+        var refusal = OperationResult.Refused(RefusalCode.NoQuorum, "No quorum.");
+        Assert.Matches("^LOADING ", RespErrors.FromResult("SET", refusal, isInOutage: true));
+        Assert.Matches("^UNKNOWN ", RespErrors.FromResult("SET", refusal with { Kind = ResultKind.Unknown }, isInOutage: true));
     }
 
     [Fact]

@@ -31,7 +31,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     // the test injects its next fault.
     private const int ExtraBatches = 200;
 
-    private static readonly string[] RefusalPrefixes = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];
+    private static readonly string[] RefusalPrefixes = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY ", "-LOADING "];
 
     private readonly HistoryRecorder _recorder = new();
     private int _batches;

@@ -353,7 +353,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (state == link.Published)
             return false;
         link.Published = state;
-        gateway.SetReachable(link.Route, state.Usable, state.Suspected | warmingUp);
+        gateway.SetReachable(link.Route, state.Usable, state.Suspected | warmingUp, state.Reachable - state.Suspected);
         return true;
     }
 

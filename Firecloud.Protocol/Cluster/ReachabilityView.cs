@@ -35,6 +35,13 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     /// </summary>
     public MemberSet Suspected => _suspected & _responding;
 
+    /// <summary>Gets or sets the members that responded in the previous epoch, until they respond or their link fails.</summary>
+    public MemberSet Installing
+    {
+        get => field - _suspected - _linksDown;
+        set;
+    }
+
     /// <summary>Returns true if the member responds to requests.</summary>
     public bool IsReachable(int member) => Reachable.Contains(member);
 
@@ -76,6 +83,7 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
         _oldestPendingRequestMs[member] = NoPendingRequest;
         _linksUp = _linksUp.With(member);
         _responding = _responding.With(member);
+        Installing = Installing.Without(member);
         return true;
     }
 

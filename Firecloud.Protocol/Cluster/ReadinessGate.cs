@@ -23,7 +23,8 @@ internal sealed class ReadinessGate
             return suspension;
         // A slow node remains ready while the quorum needs it, because the other nodes would not be faster.
         var isDemoted = status.Members.Any(member => member.Node == status.Node && member.Demoted);
-        if (isDemoted || status.Health.Problem == HealthProblem.StalledDisk.GetName())
+        var problem = status.Health.Problem;
+        if (isDemoted || problem == HealthProblem.StalledDisk.GetName() || problem == HealthProblem.Shutdown.GetName())
             return status.Health.Description;
         // Wait for all members. A bare quorum is not enough, because a rolling restart may stop one of its members next.
         if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))

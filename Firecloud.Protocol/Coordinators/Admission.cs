@@ -44,13 +44,15 @@ internal sealed class Admission(Proposer proposer)
         var owner = GetOwner(request);
         var ballot = owner.Ballot;
         var seen = owner.HighestSeen;
+        var wasHandingOver = _context.HandOvers.Contains(owner.Shard);
         origin.IsForwardable = CanForward(request);
         proposer.Submit(request, origin);
         if (gateway.From.IsTrusted)
             return;
         // Count a request towards the takeover rate limit only if it changed the ballot. Otherwise, unsuccessful requests could
         // block other clients.
-        if (owner.Ballot != ballot)
+        var hasClaimed = !wasHandingOver && _context.HandOvers.Contains(owner.Shard);
+        if (owner.Ballot != ballot || hasClaimed)
             _lastTakeoverMs[(owner, false)] = _context.NowMs;
         var raisesRemoteBallot = !owner.IsOwner && owner.HighestSeen != seen && CanForward(request);
         if (raisesRemoteBallot)

@@ -26,6 +26,12 @@ internal sealed class CoordinatorOutput
     /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
+    /// <summary>Gets or sets the claims and releases of shards for the coordinators of other members.</summary>
+    public (int Member, HandOverBatch Batch)[] HandOvers { get; set; } = [];
+
+    /// <summary>Gets or sets the callback of <see cref="Coordinator.PauseForEpoch"/> if it is due, or null.</summary>
+    public Action? OnPaused { get; set; }
+
     /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
     public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 
@@ -76,6 +82,9 @@ internal sealed class Coordinator
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
+    private (MemberSet Members, MemberSet Suspected, MemberSet Demoted, MemberSet WarmingUp) _view;
+    private Action? _onPaused;
+    private bool _isStopping;
     private long _epochGraceEndMs = long.MinValue;
     private long _lastInputMs = long.MaxValue;
 
@@ -159,7 +168,9 @@ internal sealed class Coordinator
     {
         if (configuration.Epoch <= _configuration.Epoch)
             return;
+        var unchangedMembers = configuration.GetUnchangedMembers(_configuration);
         _configuration = configuration;
+        _view = default;
         _pulls.OnEpochChanged();
         Proposer.StepDownAll();
         _admission.CompleteVerifications();
@@ -169,8 +180,39 @@ internal sealed class Coordinator
         Gateway.Adopt(configuration);
         if (configuration.Placement.HasOtherCells)
             _epochGraceEndMs = _context.NowMs + _limits.Gateway.QuorumGraceMs;
-        foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
+        foreach (var lost in _forwardedRequests.TakeLost(unchangedMembers))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
+    }
+
+    /// <summary>Asks all members to complete their writes and to hold new requests until the next epoch is installed.</summary>
+    /// <param name="epoch">The epoch that the caller is about to distribute.</param>
+    /// <param name="onPaused">
+    /// A callback that is due when the members have responded or the hand-over has timed out. It replaces an earlier callback.
+    /// </param>
+    public void PauseForEpoch(uint epoch, Action onPaused)
+    {
+        var mustClaim = epoch > Epoch && _onPaused is null && _limits.Proposer.HandOverTimeoutMs > 0;
+        _onPaused = onPaused;
+        for (var shard = 0; mustClaim && shard < _configuration.Shards; shard++)
+            _context.HandOvers.ClaimForNextEpoch(Proposer.GetOwner(shard));
+    }
+
+    /// <summary>Refuses remote requests from now on, and gives up all shards when no write is in flight.</summary>
+    /// <returns>
+    /// Null if the caller must try again. Otherwise, the announcement that this coordinator holds no ballot. A gateway that has
+    /// received it knows that a first attempt without a reply was not executed.
+    /// </returns>
+    public AnnouncementBatch? TryStop()
+    {
+        _isStopping = true;
+        if (Gateway.HasPendingWrites || HasClientRequests || Proposer.HasUndecidedWrites)
+            return null;
+        Proposer.StepDownAll();
+        var shards = Enumerable.Range(0, _configuration.Shards);
+        return new AnnouncementBatch(
+            _self,
+            [.. shards.Select(shard => new Announcement(shard, Ballot.None, RecordVersion.None))]
+        );
     }
 
     /// <summary>Submits a request from a local client to the node's gateway.</summary>
@@ -239,6 +281,15 @@ internal sealed class Coordinator
         }
     }
 
+    /// <inheritdoc cref="Proposer.OnHandOvers"/>
+    public void OnHandOvers(HandOverBatch batch)
+    {
+        // The members end a warm-up at slightly different times. Follow the first, or the shards would move back and forth.
+        if (batch.Claims.Count > 0 && _view.WarmingUp.Contains(batch.From))
+            SetReachable(_view.Members, _view.Suspected, _view.Demoted, _view.WarmingUp.Without(batch.From));
+        Proposer.OnHandOvers(batch);
+    }
+
     /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
     public void OnRefresh(RefreshRequest request)
     {
@@ -252,22 +303,35 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Updates the sets of reachable and suspected members. The sets are routing hints, and safety does not depend on them.
+    /// Updates the view of the members. Requests avoid the members in the last three sets, but their votes still count. The sets
+    /// are routing hints, and safety does not depend on them.
     /// </summary>
     /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
-    /// <param name="suspected">
-    /// The members that have recently stopped responding or are demoted. Requests avoid these members, but their votes still
-    /// count. If the set contains the local member, this coordinator gives up its shards and takes no others.
-    /// </param>
-    public void SetReachable(MemberSet members, MemberSet suspected = default)
+    /// <param name="suspected">The members that have recently stopped responding.</param>
+    /// <param name="demoted">The members that must give up their shards, which can include the local member.</param>
+    /// <param name="warmingUp">The other members that have just started.</param>
+    public void SetReachable(
+        MemberSet members,
+        MemberSet suspected = default,
+        MemberSet demoted = default,
+        MemberSet warmingUp = default
+    )
     {
-        Proposer.SetReachable(members, suspected);
-        Gateway.SetReachable(members, suspected);
+        // If every quorum needs this member and a suspected one, no takeover can succeed, and giving up would abort writes.
+        var votes = _configuration.Votes;
+        if (!votes.IsQuorum(members - suspected) && !votes.IsQuorum(members.Without(_self)))
+            suspected = [];
+        _view = (members, suspected, demoted, warmingUp);
+        Proposer.SetReachable(members, suspected, ineligible: demoted | warmingUp);
+        Gateway.SetReachable(members, suspected | demoted | warmingUp, _context.Reachability.Responding);
         // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot
         // observe the owner's failure and would otherwise wait for a timeout.
-        foreach (var lost in _forwardedRequests.TakeLost(members - suspected))
+        foreach (var lost in _forwardedRequests.TakeLost(_context.Reachability.Responding))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
+
+    /// <summary>Sets the members that responded in the previous epoch and have not confirmed the current one yet.</summary>
+    public void SetInstallingMembers(MemberSet members) => _context.Reachability.InstallingMembers = members;
 
     /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
     public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
@@ -300,6 +364,7 @@ internal sealed class Coordinator
     public bool NeedsRecheck =>
         _context.Calls.HedgedReads is { MayNeedHedging: true } or { HasUnsent: true }
         || _context.DelayedAccepts.HasUnsent
+        || !_context.HandOvers.IsIdle
         || Proposer.Outbox.ToAll.Count > 0
         || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);
 
@@ -322,6 +387,9 @@ internal sealed class Coordinator
     public IEnumerable<ReplyTarget> GetRecentGateways() =>
         _gateways.GetRecent(_context.NowMs - RecentGatewayWindowMs, MaxAnnouncementRecipients).Select(g => g.ReplyTo);
 
+    /// <summary>Returns the reply targets of all known gateways.</summary>
+    public IEnumerable<ReplyTarget> GetAllGateways() => _gateways.GetRecent(long.MinValue, int.MaxValue).Select(g => g.ReplyTo);
+
     /// <summary>
     /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.
     /// </summary>
@@ -341,6 +409,12 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
+        Proposer.ResumeHeldRequests();
+        if (_onPaused is not null && _context.HandOvers.IsSettled)
+        {
+            output.OnPaused = _onPaused;
+            _onPaused = null;
+        }
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);
@@ -350,7 +424,9 @@ internal sealed class Coordinator
         RunLocally();
         Proposer.Flush();
         Proposer.Refreshes.Complete(output);
+        output.HandOvers = _context.HandOvers.TakeMessages();
         var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
+        _context.ContendedKeys.Extend(writes);
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
         var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);
         SendToReplicas(otherMembers, delayed);
@@ -389,7 +465,7 @@ internal sealed class Coordinator
     {
         // A demoted node sends a gateway to the other members, unless the gateway may be unable to reach them.
         var hasAlternative = _context.Reachability.IsDemoted && (remote.Request.Mode & RequestMode.Forward) == 0;
-        if (IsReady && !hasAlternative)
+        if (IsReady && !_isStopping && !hasAlternative)
             _admission.Submit(remote);
         else
             Proposer.Refuse(remote.Request, remote);

@@ -50,6 +50,9 @@ internal sealed class Proposer
 
     public int OwnedShardCount => _shards.Count(s => s is { IsOwner: true });
 
+    /// <inheritdoc cref="ShardOwner.HasUndecidedWrites"/>
+    public bool HasUndecidedWrites => _shards.Any(s => s is { HasUndecidedWrites: true });
+
     public int CachedKeyCount => _shards.Sum(s => s?.CachedKeyCount ?? 0);
 
     private Configuration Configuration => Context.Configuration;
@@ -65,17 +68,18 @@ internal sealed class Proposer
     /// immediately refuses the requests that have not written anything.
     /// </summary>
     /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">The members that requests avoid. See <see cref="Coordinator.SetReachable"/>.</param>
-    public void SetReachable(MemberSet members, MemberSet suspected = default)
+    /// <param name="suspected">The members that have recently stopped responding.</param>
+    /// <param name="ineligible">The members that respond but should own no shards.</param>
+    public void SetReachable(MemberSet members, MemberSet suspected = default, MemberSet ineligible = default)
     {
-        var reconnected = Reachability.Update(members, suspected);
+        var reconnected = Reachability.Update(members, suspected, ineligible);
         Outbox.Window.Clear();
         Context.DelayedAccepts.Reset();
         Calls.HedgedReads.Window.Clear();
         if (!Reachability.HasQuorum)
             OnQuorumLost();
         else if (Reachability.IsDemoted)
-            StepDownAll();
+            ReleaseAll();
         Calls.HedgedReads.Hedge();
         if (reconnected.IsEmpty)
             return;
@@ -135,6 +139,23 @@ internal sealed class Proposer
             owner?.StepDown();
     }
 
+    /// <summary>Handles the claims and releases of another coordinator.</summary>
+    public void OnHandOvers(HandOverBatch batch)
+    {
+        foreach (var claim in batch.Claims)
+            Context.HandOvers.Release(GetOwner(claim.Shard), [batch.From], claim.Ballot);
+        foreach (var shard in batch.Releases)
+            Context.HandOvers.OnReleased(batch.From, shard);
+    }
+
+    /// <summary>Submits the requests whose shards have been handed over. Call this method after each batch of inputs.</summary>
+    public void ResumeHeldRequests()
+    {
+        var resumed = Context.HandOvers.TakeResumed();
+        for (var i = 0; i < resumed.Count; i++)
+            Submit(resumed[i].Request, resumed[i].Origin);
+    }
+
     /// <summary>
     /// Ends the current epoch and creates the proposer for the next one. Ballots, in-flight calls and cached keys are discarded.
     /// </summary>
@@ -145,6 +166,8 @@ internal sealed class Proposer
         StepDownAll();
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
+        foreach (var (request, origin) in Context.HandOvers.GetHeld())
+            Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.BallotMismatch));
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
@@ -188,6 +211,7 @@ internal sealed class Proposer
         Context.Leases.AddCheckpoint(Context.LastSequence, nowMs);
         Calls.HedgedReads.HedgeOverdue(nowMs);
         _purger.OnTick();
+        Context.ContendedKeys.OnTick(nowMs);
         Context.LockWaits.OnTick(nowMs);
         Calls.Retransmit(Reachability.Members, sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs);
         foreach (var read in Calls.PendingReads)
@@ -255,14 +279,25 @@ internal sealed class Proposer
     }
 
     // Returns true if this node should handle a replica's maintenance request for the key. The node must be the current or
-    // preferred owner, and must have a quorum and spare capacity.
+    // preferred owner, and must have a quorum and spare capacity. If a hand-over is needed first, the replica asks again.
     private bool ShouldHandleMaintenance(Key key, out ShardOwner owner)
     {
         owner = GetOwner(key.Shard(Configuration.Shards));
         if (!Configuration.Placement.Serves(key, owner.Shard))
             return false;
         var isResponsible = owner.IsOwner || Reachability.IsPreferredOwner(owner.Shard);
-        return isResponsible && Reachability.HasQuorum && !Calls.IsHalfFull;
+        if (!isResponsible || !Reachability.HasQuorum || Calls.IsHalfFull || Context.HandOvers.Contains(owner.Shard))
+            return false;
+        return owner.IsOwner || !Context.HandOvers.TryClaim(owner);
+    }
+
+    private void ReleaseAll()
+    {
+        foreach (var owner in _shards)
+        {
+            if (owner is { IsOwner: true })
+                Context.HandOvers.Release(owner, claimants: [], successor: Ballot.None);
+        }
     }
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)

@@ -78,6 +78,9 @@ internal sealed class Gateway
     /// </summary>
     public int UnfinishedCount => _queue.Count + _delayed.Count;
 
+    /// <summary>Gets a value indicating whether a write has been sent and has no result yet.</summary>
+    public bool HasPendingWrites => _pending.Values.Any(pending => !pending.Operation.IsRead);
+
     /// <summary>
     /// Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved of CPU.
     /// </summary>
@@ -246,21 +249,25 @@ internal sealed class Gateway
     public void OnAnnouncement(int from, Announcement announcement) => _home.Shards.OnAnnouncement(from, announcement);
 
     /// <summary>
-    /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
-    /// immediately retried at another member.
+    /// Updates the view of the members. Requests that were sent to a member that has stopped responding are immediately retried
+    /// at another member.
     /// </summary>
     /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">The reachable members that have recently stopped responding.</param>
-    public void SetReachable(MemberSet members, MemberSet suspected = default) => SetReachable(_home, members, suspected);
+    /// <param name="suspected">The reachable members that new attempts avoid.</param>
+    /// <param name="responding">
+    /// The members that still respond. Their replies are awaited, because a retry could have an unknown outcome.
+    /// </param>
+    public void SetReachable(MemberSet members, MemberSet suspected = default, MemberSet responding = default) =>
+        SetReachable(_home, members, suspected, responding);
 
-    /// <summary>Updates the reachable and suspected members of the given route's cell.</summary>
-    public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected)
+    /// <summary>Updates the view of the members of the given route's cell.</summary>
+    public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected, MemberSet responding = default)
     {
         route.SetReachable(members, suspected, _nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
             var isInFlightOnRoute = pending.Route == route && pending.Target >= 0;
-            if (isInFlightOnRoute && !route.Responsive.Contains(pending.Target))
+            if (isInFlightOnRoute && !(route.Responsive | responding).Contains(pending.Target))
                 StartNextAttempt(pending, excludedMembers: []);
         }
     }

@@ -17,11 +17,14 @@ internal enum HealthProblem : byte
 
     /// <summary>A sync or a read does not return.</summary>
     StalledDisk,
+
+    /// <summary>The member is about to stop.</summary>
+    Shutdown,
 }
 
 internal static class HealthProblems
 {
-    /// <summary>Returns true if the problem delays the member's responses.</summary>
+    /// <summary>Returns true if the problem delays the member's responses or will end them.</summary>
     public static bool IsSlow(this HealthProblem problem) => problem > HealthProblem.ClockSkew;
 
     /// <summary>Returns the name of the problem in the status and the metrics, or null if there is no problem.</summary>
@@ -33,6 +36,7 @@ internal static class HealthProblems
             HealthProblem.SlowDisk => "slow disk",
             HealthProblem.SlowProcessor => "slow processor",
             HealthProblem.StalledDisk => "stalled disk",
+            HealthProblem.Shutdown => "shutdown",
             _ => null,
         };
 
@@ -46,6 +50,7 @@ internal static class HealthProblems
                     + "firecloud.advanced.health.slow-margin.",
             HealthProblem.SlowProcessor =>
                 "Check the node's CPU limit and the other load on its machine, and do not stop another member meanwhile.",
+            HealthProblem.Shutdown => "Do not stop another member until this one is ready again.",
             _ => "Check the node's disk and its other users, and do not stop another member meanwhile.",
         };
 }

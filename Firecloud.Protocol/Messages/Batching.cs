@@ -10,6 +10,9 @@ internal static class Batching
     // The estimated size of an item without its key and value (numbers, ballots and similar fields), in bytes.
     private const int ItemOverheadBytes = 96;
 
+    // The size up to which a deduplication list counts as part of the overhead, in bytes.
+    private const int MaxPlainListBytes = 256;
+
     public static ReplicaRequest[] Split(ReplicaRequest request, int maxBytes) =>
         Split(request.Items, maxBytes, i => i.Key.Length + SizeOf(i.Record)) is { Length: not 1 } parts
             ? Array.ConvertAll(parts, part => request with { Items = part })
@@ -59,8 +62,13 @@ internal static class Batching
     /// <summary>Returns the approximate encoded size of a key and its record, in bytes.</summary>
     public static int SizeOf(Key key, Record record) => key.Length + SizeOf(record) + ItemOverheadBytes;
 
-    private static int SizeOf(Record? record) =>
-        record is null ? 0 : (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0);
+    private static int SizeOf(Record? record)
+    {
+        if (record is null)
+            return 0;
+        var extendedListBytes = record.PackedDedupList.Length > MaxPlainListBytes ? record.PackedDedupList.Length : 0;
+        return (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0) + extendedListBytes;
+    }
 
     public static IReadOnlyList<T>[] Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
     {

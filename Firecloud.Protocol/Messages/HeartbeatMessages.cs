@@ -88,4 +88,14 @@ internal sealed record HeartbeatResponse(
     public HealthProblem Problem { get; init; }
 
     public MemberDelays Delays { get; init; }
+
+    public RedisAddresses RedisAddresses { get; init; } = RedisAddresses.None;
+}
+
+/// <summary>The addresses that a member advertises to Redis clients, as host:port. An empty string means no listener.</summary>
+/// <param name="Server">The address of the Redis protocol listener.</param>
+/// <param name="Sentinel">The address of the Sentinel listener.</param>
+internal sealed record RedisAddresses(string Server, string Sentinel)
+{
+    public static readonly RedisAddresses None = new("", "");
 }

@@ -80,6 +80,14 @@ internal class AtMostOnceRules
         && !request.Operation.IsFence;
 
     /// <summary>
+    /// Returns true if a request can have executed under the current ballot only as a retry. The owner's retry history, which
+    /// omits first attempts, then shows whether it has. Mutation tests cover this rule with the mutant
+    /// HistoryCoversFirstAttempts.
+    /// </summary>
+    public virtual bool IsCoveredByHistory(Request request, Ballot currentBallot) =>
+        !request.FirstAttemptBallot.IsNone && request.FirstAttemptBallot < currentBallot;
+
+    /// <summary>
     /// Returns true if a write attempt can never execute, so that the gateway may resubmit the write as a new request. This holds
     /// for a first attempt that specifies the empty ballot, which no coordinator holds. See <see cref="IsFirstAttempt"/>.
     /// </summary>

@@ -169,6 +169,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 or MessageKind.Heartbeat
                 or MessageKind.HeartbeatResponse
                 or (>= MessageKind.IncarnationRequest and <= MessageKind.RecordsResponse)
+                or MessageKind.HandOvers
                 or MessageKind.RefreshRequest
                 or MessageKind.RefreshResponse
                 or MessageKind.RangePageRequest
@@ -198,6 +199,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 break;
             case AnnouncementBatch m:
                 WriteHeader(MessageKind.Announcements);
+                GatewayCodec.Write(writer, m);
+                break;
+            case HandOverBatch m:
+                WriteHeader(MessageKind.HandOvers);
                 GatewayCodec.Write(writer, m);
                 break;
             case RequestReport m:
@@ -423,6 +428,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.Requests => GatewayCodec.ReadRequests(ref reader),
             MessageKind.Replies => GatewayCodec.ReadReplies(ref reader),
             MessageKind.Announcements => GatewayCodec.ReadAnnouncements(ref reader),
+            MessageKind.HandOvers => GatewayCodec.ReadHandOvers(ref reader),
             MessageKind.RequestReport => GatewayCodec.ReadReport(ref reader),
             MessageKind.Heartbeat => NodeCodec.ReadHeartbeat(ref reader),
             MessageKind.HeartbeatResponse => NodeCodec.ReadHeartbeatResponse(ref reader),

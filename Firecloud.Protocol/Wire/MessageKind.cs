@@ -223,4 +223,7 @@ internal enum MessageKind : byte
 
     /// <summary>A replica's response to a backup. See <see cref="Messages.SnapshotResponse"/>.</summary>
     SnapshotResponse = 62,
+
+    /// <summary>Claims and releases of shards. See <see cref="HandOverBatch"/>.</summary>
+    HandOvers = 63,
 }

@@ -77,6 +77,8 @@ internal static class NodeCodec
         writer.WriteInt32(response.Delays.DiskMs);
         writer.WriteInt32(response.Delays.PauseMs);
         writer.WriteInt32(response.Delays.RoundTripMs);
+        writer.WriteString(response.RedisAddresses.Server);
+        writer.WriteString(response.RedisAddresses.Sentinel);
     }
 
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
@@ -107,8 +109,9 @@ internal static class NodeCodec
             DeclaredClusterId = reader.ReadVarint(),
             HeartbeatSentMs = reader.ReadSigned(),
             WallMs = reader.ReadSigned(),
-            Problem = (HealthProblem)(reader.ReadEnum((byte)HealthProblem.StalledDisk + 1) - 1),
+            Problem = (HealthProblem)(reader.ReadEnum((byte)HealthProblem.Shutdown + 1) - 1),
             Delays = new MemberDelays(reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32()),
+            RedisAddresses = new RedisAddresses(reader.ReadString(), reader.ReadString()),
         };
     }
 

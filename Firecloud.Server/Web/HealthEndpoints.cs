@@ -22,6 +22,12 @@ internal static class HealthEndpoints
     /// </summary>
     public const string ReadinessPath = "/readyz";
 
+    /// <summary>
+    /// The path of the probe that succeeds only at the preferred owner. Other nodes respond with 404 if they may keep their
+    /// clients, and with 503 if they cannot serve.
+    /// </summary>
+    public const string OwnerPath = "/ownerz";
+
     private const int CacheDurationMs = 500;
     private const int MaxDiskBlockedMs = 60_000;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
@@ -29,7 +35,8 @@ internal static class HealthEndpoints
     /// <summary>
     /// Returns true if the request is a health probe. Probes bypass authentication and per-user resource limits.
     /// </summary>
-    public static bool IsProbe(HttpRequest request) => request.Path == LivenessPath || request.Path == ReadinessPath;
+    public static bool IsProbe(HttpRequest request) =>
+        request.Path == LivenessPath || request.Path == ReadinessPath || request.Path == OwnerPath;
 
     public static void Map(WebApplication app, FirecloudNode node, TimeProvider time)
     {
@@ -51,6 +58,16 @@ internal static class HealthEndpoints
         var readiness = new ReadinessGate();
         app.MapGet(LivenessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness: null)));
         app.MapGet(ReadinessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness)));
+        app.MapGet(OwnerPath, (RequestDelegate)(context => RespondToOwnerProbeAsync(context, node)));
+    }
+
+    private static Task RespondToOwnerProbeAsync(HttpContext context, FirecloudNode node)
+    {
+        if (node.LastingOutage is { } outage)
+            return WriteAsync(context, StatusCodes.Status503ServiceUnavailable, outage);
+        return node.Service.IsPreferredOwner
+            ? WriteAsync(context, StatusCodes.Status200OK, "ok")
+            : WriteAsync(context, StatusCodes.Status404NotFound, "The node is not the preferred owner.");
     }
 
     // The node remains ready while another cell (replica group) is down. Otherwise, one failed cell would make a load balancer
@@ -81,8 +98,13 @@ internal static class HealthEndpoints
         {
             // The node's actors did not respond in time, so keep the default failure response.
         }
-        context.Response.StatusCode = isHealthy ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
+        await WriteAsync(context, isHealthy ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable, body);
+    }
+
+    private static Task WriteAsync(HttpContext context, int statusCode, string body)
+    {
+        context.Response.StatusCode = statusCode;
         context.Response.ContentType = "text/plain; charset=utf-8";
-        await context.Response.WriteAsync($"{body}\n", context.RequestAborted);
+        return context.Response.WriteAsync($"{body}\n", context.RequestAborted);
     }
 }

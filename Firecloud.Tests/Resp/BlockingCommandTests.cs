@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using System.Text;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
@@ -192,7 +193,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Blocked_command_survives_a_failover_and_fails_when_the_quorum_is_lost()
+    public async Task Blocked_command_survives_a_failover_and_is_disconnected_when_the_quorum_is_lost()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"app {Hash} write\"]", 1, 1, 1);
         await _server.DisposeAsync();
@@ -204,7 +205,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         Assert.Equal("\"a\"", await ReadWhileTickingAsync(served));
 
         await cluster.CrashAsync(2);
-        Assert.Matches("^-(NOQUORUM|TIMEDOUT) BLPOP", await ReadWhileTickingAsync(refused));
+        Assert.Null(await ReadWhileTickingAsync(refused));
     }
 
     [Fact]
@@ -218,9 +219,29 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await cluster.UntilAsync(1, status => !status.Serving);
         var response = client.ExecuteAsync("BZPOPMIN", "queue", "0.001");
         await UntilAsync(() => cluster.Resp(1).Clients.Any(c => c.Session.LastCommand == "bzpopmin"));
-        Assert.Matches("^-NOQUORUM", await other.ExecuteAsync("ZPOPMIN", "queue"));
+        Assert.Matches("^-LOADING", await other.ExecuteAsync("ZPOPMIN", "queue"));
         await cluster.PartitionAsync([1], [0, 2], heal: true);
         Assert.Equal("""["queue", "a", "1"]""", await response);
+    }
+
+    [Theory, InlineData("RPUSH", "BRPOP", "LLEN"), InlineData("ZADD", "BZPOPMIN", "ZCARD")]
+    public async Task Pop_does_not_commit_if_its_client_disconnected_while_it_waited(string add, string pop, string count)
+    {
+        const string Settings = "firecloud { request-timeout = 50 s, advanced.gateway.quorum-grace = 10 s }";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1, 1, 1]);
+        await using var observer = await cluster.ConnectAsync(1);
+        await observer.ExecuteAsync(add == "ZADD" ? [add, "queue", "1", "a"] : [add, "queue", "a"]);
+        await cluster.PartitionAsync([1], [0, 2]);
+        await using (var worker = await cluster.ConnectAsync(1))
+        {
+            await worker.SendAsync(Encoding.ASCII.GetBytes($"{pop} queue 0\r\n"));
+            await cluster.UntilAsync(1, status => status.Counters["requestsPending"] > 0);
+        }
+        await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.HasInputEnded));
+
+        await cluster.PartitionAsync([1], [0, 2], heal: true);
+        await UntilAsync(() => cluster.Resp(1).ClientCount == 1);
+        Assert.Equal(":1", await observer.ExecuteAsync(count, "queue"));
     }
 
     [Fact]

@@ -39,7 +39,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
                 return;
             }
             Assert.True(round < 20, "SET did not return an UNKNOWN error in any attempt.");
-            Assert.Matches("^-(NOQUORUM|TIMEDOUT) SET: ", response);
+            Assert.Matches("^-(LOADING|TIMEDOUT) SET: ", response);
             Assert.Equal("\"v\"", await client.ExecuteAsync("GET", "k"));
         }
     }
@@ -290,7 +290,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             Transport = new DuplexPipe(toServer.Reader, toClient.Writer),
         };
         await toServer.Writer.WriteAsync("PING\r\n"u8.ToArray());
-        await cluster.Resp(0).HoldSlotAsync(remoteClient, cluster.Resp(0).ServeAsync);
+        await cluster.Resp(0).HoldSlotAsync(remoteClient, connection => cluster.Resp(0).ServeAsync(connection));
         var response = await toClient.Reader.ReadAsync();
         var text = Encoding.UTF8.GetString(response.Buffer.FirstSpan);
         Assert.StartsWith("-DENIED Firecloud is running in protected mode", text, StringComparison.Ordinal);

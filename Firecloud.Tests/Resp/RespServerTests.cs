@@ -77,7 +77,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Server_returns_NOQUORUM_and_keeps_the_connection_open_when_no_quorum_is_reachable()
+    public async Task Server_without_a_quorum_returns_LOADING_and_keeps_the_connection_open_in_the_grace_period()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
@@ -106,7 +106,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         )
         {
             var response = await client.ExecuteAsync(command.Split(' '));
-            Assert.StartsWith("-NOQUORUM ", response, StringComparison.Ordinal);
+            Assert.StartsWith("-LOADING ", response, StringComparison.Ordinal);
             Assert.Contains("1 of the 3 required votes", response, StringComparison.Ordinal);
         }
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));

@@ -136,7 +136,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         const string Write = "redis.pcall('SET', 'a', 1) return 'ran'";
         Assert.All(
             await client.PipelineAsync(["EVAL", Write, "0"], ["EVAL", Write, "1", "a"], ["EVAL", Write, "2", "a", "b"]),
-            response => Assert.Matches("^-(NOQUORUM|TIMEDOUT|NOTREADY) EVAL: ", response)
+            response => Assert.Matches("^-(LOADING|TIMEDOUT) EVAL: ", response)
         );
         Assert.Equal(":1", await client.EvalAsync("return 1"));
     }

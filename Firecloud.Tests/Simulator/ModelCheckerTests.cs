@@ -35,6 +35,7 @@ public sealed class ModelCheckerTests
         ["ExpireTooEarly"] = "the model has no expiry",
         ["ExpireLeaseByWallClock"] = "the model has no expiry",
         ["FollowLocalClock"] = "the model has no expiry",
+        ["HistoryCoversFirstAttempts"] = "the model has no retry history",
         ["TrustLocalClockAtStart"] = "the model has no expiry",
         ["NeverExpireValues"] = "the model has no expiry",
         ["WriteUsesExpiredValue"] = "the model has no expiry",

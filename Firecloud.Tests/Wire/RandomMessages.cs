@@ -31,6 +31,11 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
+            MessageKind.HandOvers => new HandOverBatch(
+                Member(),
+                RandomArray(() => new HandOverClaim(Shard(), Ballot())),
+                RandomArray(Shard)
+            ),
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {
                 StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),
@@ -42,8 +47,9 @@ internal sealed class RandomMessages(Random random)
                 Incarnation = random.Next(),
                 HeartbeatSentMs = random.NextInt64(),
                 WallMs = random.NextInt64(),
-                Problem = (HealthProblem)random.Next((int)HealthProblem.StalledDisk + 1),
+                Problem = (HealthProblem)random.Next((int)HealthProblem.Shutdown + 1),
                 Delays = new MemberDelays(random.Next(), random.Next(), random.Next()),
+                RedisAddresses = new RedisAddresses($"node-{Member()}:7379", ""),
             },
             MessageKind.CleanupRequest => new CleanupRequest(),
             MessageKind.StatusRequest => new StatusRequest(),

@@ -92,12 +92,7 @@ internal static class DevCommand
                 ? $"storage {{ kind = memory, memory-limit = {AvailableMemory.Bytes / 2 / cluster.Members.Length} }}"
                 : $"storage {{ kind = disk, data-dir = {Hocon.Quote(Path.Combine(directory, "node-{node}"))} }}"
         );
-        // Akka's own signal handlers would stop a node before the host does, and the other nodes would report its failure.
-        var signals = new SettingsLayer(Name, "akka.coordinated-shutdown.run-by-clr-shutdown-hook = off");
-        return
-        [
-            .. cluster.Members.Select((_, node) => ServeCommand.BuildConfig([cluster.GetSettings(node), signals, user, storage])),
-        ];
+        return [.. cluster.Members.Select((_, node) => ServeCommand.BuildConfig([cluster.GetSettings(node), user, storage]))];
     }
 
     private static async Task<int> RunAsync(ParseResult parseResult)

@@ -14,6 +14,9 @@ namespace Firecloud.Host.Commands.Node;
 /// <summary>Defines the <c>serve</c> command, which runs a node until the process receives a termination signal.</summary>
 internal static class ServeCommand
 {
+    // The host handles the termination signals and then shuts down the actor system.
+    private const string NoShutdownHook = "akka.coordinated-shutdown.run-by-clr-shutdown-hook = off";
+
     public const string Name = "serve";
 
     public static Command Create()
@@ -32,7 +35,7 @@ internal static class ServeCommand
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
-        FirecloudNode.SystemConfig(NodeLog.AddTo(SettingsLayer.Merge(layers)));
+        FirecloudNode.SystemConfig(NodeLog.AddTo(SettingsLayer.Merge(layers)).WithFallback(NoShutdownHook));
 
     private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {

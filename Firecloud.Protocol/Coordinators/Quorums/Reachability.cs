@@ -16,7 +16,13 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// <summary>Gets the reachable members that are not suspected of failure. Shard owners are selected from them.</summary>
     public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>Gets a value indicating whether the local member is slow and no quorum needs it, so it owns no shards.</summary>
+    /// <inheritdoc cref="Coordinator.SetInstallingMembers"/>
+    public MemberSet InstallingMembers { get; set; }
+
+    /// <summary>Gets the members whose replies are worth waiting for, including those that should own no shards.</summary>
+    public MemberSet Responding { get; private set; } = configuration.Votes.AllMembers;
+
+    /// <summary>Gets a value indicating whether the local member is demoted, so that it takes no shards.</summary>
     public bool IsDemoted { get; private set; }
 
     /// <summary>Gets or sets the members whose disks have no space for new values.</summary>
@@ -37,16 +43,16 @@ internal sealed class Reachability(Configuration configuration, int self)
 
     public bool AreAllReachable => Members == configuration.Votes.AllMembers;
 
-    /// <summary>Updates the sets of reachable and suspected members.</summary>
-    /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">The members that requests avoid. See <see cref="Coordinator.SetReachable"/>.</param>
+    /// <summary>Updates the view of the members.</summary>
+    /// <inheritdoc cref="Proposer.SetReachable" path="/param"/>
     /// <returns>The members that have become reachable.</returns>
-    public MemberSet Update(MemberSet members, MemberSet suspected)
+    public MemberSet Update(MemberSet members, MemberSet suspected, MemberSet ineligible)
     {
         var reconnected = members - Members;
         Members = members;
-        Responsive = members - suspected;
-        IsDemoted = suspected.Contains(self);
+        Responding = (members - suspected) | InstallingMembers;
+        Responsive = members - suspected - ineligible;
+        IsDemoted = ineligible.Contains(self);
         return reconnected;
     }
 

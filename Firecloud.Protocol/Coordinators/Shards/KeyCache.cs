@@ -53,6 +53,9 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     public void OnRecordReplaced(Record? before, Record? after) =>
         Bytes += (after?.SizeInBytes ?? 0) - (before?.SizeInBytes ?? 0);
 
+    /// <summary>Accounts for other memory that a cached key uses. A negative size releases memory.</summary>
+    public void AddBytes(long bytes) => Bytes += bytes;
+
     /// <summary>
     /// Evicts keys while the cache is over capacity. Keys that were accessed again since the previous pass are retained.
     /// </summary>

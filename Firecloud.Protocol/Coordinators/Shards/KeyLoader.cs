@@ -169,6 +169,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     private void Load(KeyState state, Record record, bool isDecided)
     {
         state.Latest = record;
+        state.History = owner.ExpectsRetries ? new RetryHistory(record) : null;
         state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
         if (record.Lock is { } held)
             state.LockedSinceMs = leaseStarts.GetWrittenByMs(held.Version, owner.Ballot, isDecided);

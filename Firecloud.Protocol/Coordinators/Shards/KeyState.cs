@@ -20,6 +20,19 @@ internal sealed class KeyState(Key key, KeyCache cache)
         {
             cache.OnRecordReplaced(field, value);
             field = value;
+            if (value is null)
+                History = null;
+        }
+    }
+
+    /// <summary>Gets or sets the requests that were executed around a takeover, or null if they are not tracked.</summary>
+    public RetryHistory? History
+    {
+        get;
+        set
+        {
+            cache.AddBytes((value?.SizeInBytes ?? 0) - (field?.SizeInBytes ?? 0));
+            field = value;
         }
     }
 
@@ -87,6 +100,14 @@ internal sealed class KeyState(Key key, KeyCache cache)
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };
+
+    /// <summary>Adds an executed retry to <see cref="History"/>, and discards the history if it is full.</summary>
+    public void AddToHistory(DedupEntry retry)
+    {
+        var history = History;
+        History = null; // The cache accounts for the size that the history has when it is assigned.
+        History = history?.TryAdd(retry) == true ? history : null;
+    }
 
     /// <summary>Removes and returns the requests that were waiting for the Prepare call.</summary>
     public List<PendingOperation> TakeWaiting()

@@ -47,6 +47,8 @@ internal sealed class ProposerContext
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         Pages = previous?.Pages ?? new PageThrottle();
         LockWaits = new LockWaitTable(limits);
+        HandOvers = new HandOverTable(this);
+        ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
     }
 
@@ -116,6 +118,10 @@ internal sealed class ProposerContext
     public CellRouter? Router { get; set; }
 
     public LockWaitTable LockWaits { get; }
+
+    public HandOverTable HandOvers { get; }
+
+    public ContendedKeys ContendedKeys { get; }
 
     public TransactionCounters TransactionCounters { get; }
 

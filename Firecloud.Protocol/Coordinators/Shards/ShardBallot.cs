@@ -49,16 +49,19 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
         return IsOwner && _localBallot < HighestSeen;
     }
 
+    /// <summary>Gets the ballot that <see cref="TryAcquire"/> would take.</summary>
+    /// <remarks>Without the boot ID, a restarted node could assign the same version to two values.</remarks>
+    public Ballot Next =>
+        new(context.Configuration.Epoch, Math.Max(HighestSeen.Round, _localBallot.Round) + 1, context.Self, context.Boot);
+
     /// <summary>Takes a new ballot that is higher than every ballot seen so far.</summary>
     /// <returns>False if the coordinator already holds the highest known ballot.</returns>
     public bool TryAcquire()
     {
         if (IsOwner && _localBallot >= HighestSeen)
             return false;
-        var nextRound = Math.Max(HighestSeen.Round, _localBallot.Round) + 1;
         _blindWritesAllowedAtMs = HighestSeen.IsNone ? context.NowMs : context.NowMs + context.Limits.BlindWriteDelayMs;
-        // Without the boot ID, a restarted node could assign the same version to two values.
-        _localBallot = new Ballot(context.Configuration.Epoch, nextRound, context.Self, context.Boot);
+        _localBallot = Next;
         IsOwner = true;
         HighestSeen = _localBallot;
         return true;

@@ -34,7 +34,28 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Gets the coordinator's current ballot, or the empty ballot if it does not own the shard.</summary>
     public Ballot Ballot => _ballot.Current;
 
+    /// <inheritdoc cref="ShardBallot.Next" path="/summary"/>
+    public Ballot NextBallot => _ballot.Next;
+
+    /// <summary>Gets or sets the last ballot whose holder this coordinator has waited for in a hand-over.</summary>
+    public Ballot ReleasedBallot { get; set; }
+
     public bool IsOwner => _ballot.IsOwner;
+
+    /// <summary>Gets a value indicating whether the requests that the takeover interrupted may still be retried.</summary>
+    public bool ExpectsRetries => !_ballot.AllowsBlindWrites;
+
+    /// <summary>Gets a value indicating whether stepping down would leave the outcome of a request open.</summary>
+    public bool HasUndecidedWrites
+    {
+        get
+        {
+            var call = LastCall;
+            while (call is not (null or AcceptCall { IsDone: false, PendingOperation: not null }))
+                call = call.Previous;
+            return call is not null;
+        }
+    }
 
     /// <summary>
     /// Gets a value indicating whether this node serves reads as the shard owner. While the node is reacquiring a shard, reads go
@@ -67,6 +88,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void Submit(Request request, IRequestOrigin origin)
     {
+        if (context.HandOvers.Contains(Shard))
+        {
+            context.HandOvers.Hold(Shard, request, origin);
+            return;
+        }
         var minBallot = context.Rules.AtMostOnce.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
         if (minBallot.Epoch > context.Configuration.Epoch)
         {
@@ -77,6 +103,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!IsOwner && context.Reachability.ShouldRedirect(Shard, HighestSeen, request))
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
+            return;
+        }
+        if (!IsOwner && context.HandOvers.TryClaim(this))
+        {
+            context.HandOvers.Hold(Shard, request, origin);
             return;
         }
         BecomeOwner();
@@ -357,7 +388,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, entry), confirmed);
             return true;
         }
-        if (pendingOperation.IsFirstAttempt || !context.Rules.AtMostOnce.MayHaveBeenEvicted(latest, request))
+        if (pendingOperation.IsFirstAttempt)
+            return false;
+        var history = context.Rules.AtMostOnce.IsCoveredByHistory(request, Ballot) ? state.History : null;
+        if (history is not null && history.TryFindRequest(request.Id, out var evicted))
+        {
+            DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, evicted), confirmed);
+            return true;
+        }
+        if (!context.Rules.AtMostOnce.MayHaveBeenEvicted(history?.Loaded ?? latest, request))
             return false;
         // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication list.
         context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
@@ -461,7 +500,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var delayMs = pendingOperation is { } write ? context.Throttle(write.Request, state.Latest, record) : 0;
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
+        context.ContendedKeys.OnWrite(state, record, pendingOperation?.Request, context.NowMs);
         state.Latest = record;
+        if (pendingOperation is { IsFirstAttempt: false } retry)
+            state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
         var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);

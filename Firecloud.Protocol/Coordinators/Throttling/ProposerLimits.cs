@@ -58,6 +58,12 @@ internal sealed record ProposerLimits(
     /// </summary>
     public int ReclaimAfterGets { get; init; }
 
+    /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
+    public int MaxDedupEntries { get; init; }
+
+    /// <summary>Gets the maximum duration of a shard's hand-over, in milliseconds. With 0, a takeover never waits.</summary>
+    public int HandOverTimeoutMs { get; init; }
+
     /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>
     public int ThrottleAfterMs { get; init; } = 500;
 

@@ -16,6 +16,8 @@ namespace Firecloud.Protocol.Model;
 /// </remarks>
 internal readonly struct PackedDedupList
 {
+    public const int MaxEntries = byte.MaxValue;
+
     private const byte UsesRecordBallot = 0x80;
 
     [ThreadStatic]
@@ -29,6 +31,17 @@ internal readonly struct PackedDedupList
         _bytes = packed.SequenceEqual(EmptyEncoding) ? null : [(byte)highestMember, .. packed];
 
     public int Length => Packed.Length;
+
+    /// <summary>Gets the number of entries.</summary>
+    public int Count
+    {
+        get
+        {
+            var reader = Reader;
+            reader.ReadVersion();
+            return reader.ReadByte();
+        }
+    }
 
     /// <summary>
     /// Gets the deduplication watermark, which is the highest version whose request ID was evicted from the list.
@@ -44,12 +57,10 @@ internal readonly struct PackedDedupList
     /// <summary>Encodes a record's recent requests, together with the version up to which older requests were evicted.</summary>
     /// <param name="ballot">The ballot of the record that the list belongs to.</param>
     /// <param name="dedupWatermark">The deduplication watermark. See <see cref="DedupWatermark"/>.</param>
-    /// <param name="entries">
-    /// The deduplication entries, oldest first. At most <see cref="Record.MaxRecentRequests"/> entries are allowed.
-    /// </param>
+    /// <param name="entries">At most <see cref="MaxEntries"/> deduplication entries, oldest first.</param>
     public static PackedDedupList Pack(Ballot ballot, RecordVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries)
     {
-        Invariant.That(entries.Length <= Record.MaxRecentRequests);
+        Invariant.That(entries.Length <= MaxEntries);
         var bytes = _scratch ??= new ByteWriter(Votes.MaxMembers, 0);
         var highest = dedupWatermark.Ballot.Node;
         bytes.Reset();
@@ -77,10 +88,6 @@ internal readonly struct PackedDedupList
         var all = reader.Remaining;
         var highest = reader.ReadVersion().Ballot.Node;
         var count = reader.ReadByte();
-        if (count > Record.MaxRecentRequests)
-            throw new MalformedBytesException(
-                $"The deduplication list has {count} entries, but the limit is {Record.MaxRecentRequests}."
-            );
         for (var i = 0; i < count; i++)
             highest = Math.Max(highest, ReadEntry(ref reader, Ballot.None).Version.Ballot.Node);
         return new PackedDedupList(highest, all[..^reader.Remaining.Length]);
@@ -94,7 +101,7 @@ internal readonly struct PackedDedupList
 
     /// <summary>Decodes the deduplication entries, oldest first.</summary>
     /// <param name="ballot">The ballot of the record that the list belongs to.</param>
-    /// <param name="buffer">A buffer with space for <see cref="Record.MaxRecentRequests"/> entries.</param>
+    /// <param name="buffer">A buffer with space for <see cref="Count"/> entries.</param>
     /// <returns>The part of the buffer that contains the entries.</returns>
     public Span<DedupEntry> Unpack(Ballot ballot, Span<DedupEntry> buffer)
     {

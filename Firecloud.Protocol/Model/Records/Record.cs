@@ -43,7 +43,7 @@ internal readonly record struct DedupEntry(RequestId Id, RecordVersion Version, 
 /// </summary>
 internal sealed class Record
 {
-    /// <summary>The maximum number of entries in a record's deduplication list.</summary>
+    /// <summary>The maximum number of entries in a deduplication list, unless the shard owner has extended the list.</summary>
     public const int MaxRecentRequests = 4;
 
     /// <summary>The sentinel record for a key that does not exist.</summary>
@@ -126,12 +126,11 @@ internal sealed class Record
     }
 
     /// <summary>
-    /// Gets the deduplication list, which contains up to <see cref="MaxRecentRequests"/> of the most recently decided requests,
-    /// oldest first.
+    /// Gets the deduplication list, which contains the most recently decided requests, oldest first.
     /// </summary>
     public IReadOnlyList<DedupEntry> RecentRequests
     {
-        get => PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]).ToArray();
+        get => PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]).ToArray();
         init => PackedDedupList = PackedDedupList.Pack(Version.Ballot, DedupWatermark, [.. value]);
     }
 
@@ -214,7 +213,7 @@ internal sealed class Record
         {
             if (!IsTombstone || Modified <= DedupWatermark)
                 return false;
-            foreach (var entry in PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]))
+            foreach (var entry in PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]))
             {
                 if (entry.Version == Modified)
                     return false;
@@ -263,6 +262,13 @@ internal sealed class Record
     /// <param name="version">The new version, assigned under the owner's ballot.</param>
     /// <param name="expiresAt">The new expiration time, or null to keep the current one.</param>
     public Record WithVersion(RecordVersion version, long? expiresAt = null) =>
+        Copy(version, expiresAt ?? ExpiresAt, RepackDedupList(version.Ballot));
+
+    /// <summary>Returns a copy of this record with another deduplication list.</summary>
+    internal Record WithDedupList(RecordVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries) =>
+        Copy(Version, ExpiresAt, PackedDedupList.Pack(Version.Ballot, dedupWatermark, entries));
+
+    private Record Copy(RecordVersion version, long expiresAt, PackedDedupList dedupList) =>
         new()
         {
             Version = version,
@@ -270,9 +276,9 @@ internal sealed class Record
             Acquired = Acquired,
             Value = Value,
             ValueKind = ValueKind,
-            ExpiresAt = expiresAt ?? ExpiresAt,
+            ExpiresAt = expiresAt,
             LeaseMs = LeaseMs,
-            PackedDedupList = RepackDedupList(version.Ballot),
+            PackedDedupList = dedupList,
             KeepsPrevious = KeepsPrevious,
             Previous = Previous,
             PreviousKind = PreviousKind,
@@ -332,7 +338,7 @@ internal sealed class Record
     /// <summary>Looks up a request in the deduplication list. Returns false if the list does not contain the request.</summary>
     internal bool TryFindRequest(RequestId request, out DedupEntry entry)
     {
-        var entries = PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]);
+        var entries = PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]);
         for (var i = entries.Length - 1; i >= 0; i--)
         {
             entry = entries[i];
@@ -352,15 +358,9 @@ internal sealed class Record
     /// <param name="addedLock">The lock that a Lock operation adds, or null.</param>
     public Record Apply(RecordVersion version, RequestId request, in Decision decision, TransactionLock? addedLock = null)
     {
-        Span<DedupEntry> entries = stackalloc DedupEntry[MaxRecentRequests + 1];
-        entries = entries[..(PackedDedupList.Unpack(Version.Ballot, entries).Length + 1)];
+        Span<DedupEntry> entries = stackalloc DedupEntry[PackedDedupList.Count + 1];
+        PackedDedupList.Unpack(Version.Ballot, entries);
         entries[^1] = new DedupEntry(request, version, decision.Outcome, decision.Number);
-        var dedupWatermark = DedupWatermark;
-        if (entries.Length > MaxRecentRequests)
-        {
-            dedupWatermark = RecordVersion.Max(dedupWatermark, entries[0].Version);
-            entries = entries[1..];
-        }
         return new Record
         {
             Version = version,
@@ -373,7 +373,7 @@ internal sealed class Record
             ValueKind = decision.Writes ? decision.ValueKind : ValueKind,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,
             LeaseMs = decision.Writes ? decision.LeaseMs : LeaseMs,
-            PackedDedupList = PackedDedupList.Pack(version.Ballot, dedupWatermark, entries),
+            PackedDedupList = PackLatest(version.Ballot, entries),
             KeepsPrevious = decision.KeepsPrevious,
             Previous = decision.KeepsPrevious ? decision.Removed ?? Value : null,
             PreviousKind = decision.KeepsPrevious ? ValueKind : ValueKind.String,
@@ -425,11 +425,15 @@ internal sealed class Record
     }
 
     private PackedDedupList RepackDedupList(Ballot ballot) =>
-        PackedDedupList.Pack(
-            ballot,
-            DedupWatermark,
-            PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests])
-        );
+        PackLatest(ballot, PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]));
+
+    // Keeps the latest entries, and raises the watermark to cover the others.
+    private PackedDedupList PackLatest(Ballot ballot, ReadOnlySpan<DedupEntry> entries)
+    {
+        var evicted = Math.Max(0, entries.Length - MaxRecentRequests);
+        var watermark = evicted == 0 ? DedupWatermark : RecordVersion.Max(DedupWatermark, entries[evicted - 1].Version);
+        return PackedDedupList.Pack(ballot, watermark, entries[evicted..]);
+    }
 
     /// <summary>Holds the fields that a plain put does not use, so that most records stay small.</summary>
     private sealed class OptionalFields

@@ -132,6 +132,13 @@ internal sealed class Configuration
         return (master < 0 ? 0 : 1) + (position + shard) % others;
     }
 
+    /// <summary>Returns the member slots that have the same store as in an earlier configuration.</summary>
+    public MemberSet GetUnchangedMembers(Configuration previous)
+    {
+        var slots = Enumerable.Range(0, Math.Min(previous.Members.Count, Members.Count));
+        return [.. slots.Where(slot => Members[slot].HasSameStore(previous.Members[slot]))];
+    }
+
     /// <summary>
     /// Returns the index of the most preferred owner of a shard among the candidates, or -1 if there are no candidates.
     /// </summary>

@@ -89,7 +89,6 @@ internal static class UnsupportedCommands
                 "REPLICAOF",
                 "SLAVEOF",
                 "FAILOVER",
-                "ROLE",
                 "PSYNC",
                 "SYNC",
                 "REPLCONF",
@@ -100,10 +99,11 @@ internal static class UnsupportedCommands
                 "MIGRATE",
             ]
         ),
+        ("Sentinel", "Connect to the Sentinel listener instead (firecloud.resp.sentinel.listen).", ["SENTINEL"]),
         (
             "Other administration",
             "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/status.md.",
-            ["ACL", "CLUSTER", "SENTINEL", "READONLY", "READWRITE", "ASKING", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
+            ["ACL", "CLUSTER", "READONLY", "READWRITE", "ASKING", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
         ),
     ];
 

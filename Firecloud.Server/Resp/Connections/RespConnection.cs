@@ -40,6 +40,7 @@ internal sealed class RespConnection : IClientContext
     private readonly CancellationTokenSource _readsStopped = new();
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
+    private volatile bool _isDraining;
     private long _retainedBytes; // The data that a non-pipelined command holds for its response.
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
@@ -60,7 +61,13 @@ internal sealed class RespConnection : IClientContext
         _output = new ClientOutput(this, context, _input, _reader, _writer, _eviction.Token);
         _responses = new ResponseQueue(this, _writer, _output);
         Batch = new RespBatch(this, context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool);
-        Notifications = new ClientNotifications(this, server.Channels, server.Watches, _input.Wake, _output.FlushIfFullAsync);
+        Notifications = new ClientNotifications(
+            this,
+            server.GetChannels(session),
+            server.Watches,
+            _input.Wake,
+            _output.FlushIfFullAsync
+        );
     }
 
     public ServerContext Server => _server;
@@ -83,6 +90,17 @@ internal sealed class RespConnection : IClientContext
 
     public bool HasInputEnded => _input.HasEnded || _context.ConnectionClosed.IsCancellationRequested;
 
+    public bool IsDraining => _isDraining;
+
+    /// <summary>Closes the connection as soon as it has completed the commands in progress. This method is thread-safe.</summary>
+    public void Drain()
+    {
+        if (_isDraining)
+            return;
+        _isDraining = true;
+        Wake();
+    }
+
     public void Wake() => ThreadPool.UnsafeQueueUserWorkItem(static input => input.Wake(), _input, preferLocal: false);
 
     public async Task BlockAsync(Func<bool> isReady)
@@ -92,7 +110,7 @@ internal sealed class RespConnection : IClientContext
         Server.Counters.AddBlockedClients(1);
         try
         {
-            while (!isReady() && !HasInputEnded)
+            while (!isReady() && !HasInputEnded && !IsDraining)
             {
                 ThrowIfEvicted();
                 await Notifications.WriteAsync(_writer, Session.Protocol);
@@ -260,7 +278,7 @@ internal sealed class RespConnection : IClientContext
             // I/O.
             if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
                 await Task.Yield();
-            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
+            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore) || IsDraining)
                 break;
             Account.Reservation.Release();
             Session.LastActivityMs = Server.Time.MonotonicMs();
@@ -295,7 +313,8 @@ internal sealed class RespConnection : IClientContext
             using (await Account.BeginStepAsync(cost))
             {
                 call.Rejection = rejection
-                    ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call));
+                    ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call))
+                    ?? RejectInOutage(call.Spec);
                 CommandTracking.RecordReads(call);
             }
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
@@ -366,12 +385,23 @@ internal sealed class RespConnection : IClientContext
         Account.Reservation.Release();
     }
 
+    private string? RejectInOutage(CommandSpec spec)
+    {
+        if (Server.Node.LastingOutage is not { } outage || CommandRules.IsAvailableInOutage(spec))
+            return null;
+        Close();
+        return RespErrors.Unavailable(outage);
+    }
+
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
     // lookup. An unknown name is not kept, because it can have any length.
     private CommandSpec? FindCommand(byte[] name)
     {
         if (!ReferenceEquals(name, _lastLookup.Name))
-            _lastLookup = CommandTable.Find(name) is { } spec ? (name, spec) : ([], null);
+        {
+            var spec = Session.IsSentinel ? SentinelCommands.Find(name) : CommandTable.Find(name);
+            _lastLookup = spec is null ? ([], null) : (name, spec);
+        }
         return _lastLookup.Spec;
     }
 

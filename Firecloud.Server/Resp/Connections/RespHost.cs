@@ -18,17 +18,17 @@ namespace Firecloud.Server.Resp.Connections;
 internal static class RespHost
 {
     /// <summary>Creates a host that has not been started.</summary>
-    /// <param name="address">The address to listen on.</param>
+    /// <param name="addresses">The addresses to listen on.</param>
     /// <param name="settings">The settings of the server.</param>
     /// <param name="limits">The limits on the number of connections.</param>
     /// <param name="usesTls">True if the pipeline contains TLS.</param>
-    /// <param name="configurePipeline">Adds the middleware that serves a connection.</param>
+    /// <param name="configurePipeline">Adds the middleware for the listener with the given index.</param>
     public static WebApplication Create(
-        IPEndPoint address,
+        IReadOnlyList<IPEndPoint> addresses,
         RespSettings settings,
         ConnectionQuota limits,
         bool usesTls,
-        Action<ListenOptions> configurePipeline
+        Action<ListenOptions, int> configurePipeline
     )
     {
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
@@ -57,11 +57,14 @@ internal static class RespHost
                 options.AddServerHeader = false;
                 // The limit includes connections that are being closed, because each of them still holds a file descriptor.
                 options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
-                options.Listen(address, listen =>
+                foreach (var (index, address) in addresses.Index())
                 {
-                    listen.Protocols = HttpProtocols.None;
-                    configurePipeline(listen);
-                });
+                    options.Listen(address, listen =>
+                    {
+                        listen.Protocols = HttpProtocols.None;
+                        configurePipeline(listen, index);
+                    });
+                }
             });
         return builder.Build();
     }

@@ -1,5 +1,6 @@
 // Kestrel accepts the connections and handles TLS (see RespHost), and a RespConnection serves each of them.
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -9,12 +10,15 @@ using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -33,6 +37,8 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class RespServer : ServerContext, IAsyncDisposable
 {
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan DrainTimeout = TimeSpan.FromSeconds(6); // This exceeds the default request timeout.
+    private static readonly TimeSpan DrainPollInterval = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
@@ -41,13 +47,16 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     private readonly ITimer _timeoutTimer;
     private readonly ServerTls? _tls;
     private readonly ClientIds _ids = new(TimeProvider.System);
+    private readonly ChannelHub _sentinelChannels;
     private long _lastTimeoutCheckMs;
+    private string? _announcedOwner;
+    private volatile bool _isDraining;
 
     private RespServer(
         ActorSystem system,
         FirecloudNode node,
         UserRegistry users,
-        IPEndPoint address,
+        IPEndPoint[] addresses,
         ServerTls? tls,
         TimeProvider time
     )
@@ -72,15 +81,16 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;
-        _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
-        _timeoutTimer = Time.CreateTimer(
-            _ => CloseTimedOutConnections(),
-            null,
-            Timeout.InfiniteTimeSpan,
-            Timeout.InfiniteTimeSpan
+        _sentinelChannels = new ChannelHub(Work, node.Counters);
+        _web = RespHost.Create(addresses, settings, limits, usesTls: tls is not null, (listen, index) =>
+            ConfigurePipeline(listen, tls, isSentinel: index > 0)
         );
+        _timeoutTimer = Time.CreateTimer(_ => OnTimer(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         ScheduleTimeoutCheck();
     }
+
+    /// <summary>Gets the endpoint of the Sentinel listener, or null if that listener is disabled.</summary>
+    public IPEndPoint? SentinelAddress { get; private set; }
 
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
     public ConnectionLimiter Limiter { get; }
@@ -132,11 +142,12 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         time ??= system.Time();
         var settings = node.Settings.Resp;
         var tls = ServerTls.LoadAndFollow(node);
+        var listeners = new[] { settings.Listen, settings.SentinelListen }.OfType<ListenAddress>();
         var server = new RespServer(
             system,
             node,
             users ?? new UserRegistry(node.Settings.Access.Users, time),
-            await settings.Listen!.ResolveAsync(),
+            await Task.WhenAll(listeners.Select(listener => listener.ResolveAsync())),
             tls,
             time
         );
@@ -145,18 +156,36 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             node.SetSubscribers(server.DeliverAsync);
             node.SetSubscriptions(query => server.Channels.Report(query, node.Settings.FrameSize));
             await server._web.StartAsync();
-            var bound = new Uri(
-                server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
-            );
-            server.Address = new IPEndPoint(IPAddress.Parse(bound.Host), bound.Port);
+            server.OnListening();
             return server;
         }
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            throw new ConfigurationException($"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen): {e.Message}", e);
+            var sentinel = settings.SentinelListen is { } listen ? $" and {listen} (firecloud.resp.sentinel.listen)" : "";
+            throw new ConfigurationException(
+                $"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen){sentinel}: {e.Message}",
+                e
+            );
         }
     }
+
+    /// <summary>Refuses new clients, and waits until each connection has completed its commands and has closed.</summary>
+    public async Task DrainAsync()
+    {
+        _isDraining = true;
+        AnnounceOwner();
+        var startedAt = Stopwatch.GetTimestamp();
+        while (!_clients.IsEmpty && Stopwatch.GetElapsedTime(startedAt) < DrainTimeout)
+        {
+            foreach (var client in _clients.Values)
+                client.Drain();
+            await Task.Delay(DrainPollInterval);
+        }
+    }
+
+    /// <summary>Returns the subscriptions of a listener. Sentinel clients must not receive application messages.</summary>
+    public ChannelHub GetChannels(RespSession session) => session.IsSentinel ? _sentinelChannels : Channels;
 
     public async ValueTask DisposeAsync()
     {
@@ -247,10 +276,11 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     }
 
     /// <summary>Serves a connection until it closes. The connection must already hold a connection slot.</summary>
-    public async Task ServeAsync(ConnectionContext context)
+    public async Task ServeAsync(ConnectionContext context, bool isSentinel = false)
     {
         var session = new RespSession(Time)
         {
+            IsSentinel = isSentinel,
             Id = _ids.Next(),
             RemoteEndPoint = context.RemoteEndPoint,
             LocalEndPoint = context.LocalEndPoint,
@@ -267,6 +297,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             if (Audit.Kind != AuditKind.Off)
                 Audit.LogCommand(user: null, session.RemoteEndPoint, "a connection", [], AuditWriter.WasRefused);
         }
+        else if (_isDraining)
+            refusal = RespErrors.Unavailable("The node is shutting down.");
         else if ((AuthenticateCertificate(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)
@@ -274,6 +306,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             await context.Transport.Output.WriteAsync(Encoding.UTF8.GetBytes($"-{refusal}\r\n"));
             return;
         }
+        _announcedOwner ??= Node.Service.OwnerAddress;
         _clients[session.Id] = connection;
         Counters.CountConnection();
         try
@@ -354,6 +387,46 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         return user;
     }
 
+    private void OnListening()
+    {
+        var bound = _web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses;
+        var endPoints = bound.Select(text => new Uri(text)).Select(uri => new IPEndPoint(IPAddress.Parse(uri.Host), uri.Port));
+        Address = endPoints.First();
+        SentinelAddress = endPoints.ElementAtOrDefault(1);
+        var host = Node.Address.Host;
+        var sentinel = SentinelAddress is null
+            ? ""
+            : Settings.AdvertisedSentinelAddress ?? Settings.SentinelListen!.GetReachableAddress(host, SentinelAddress.Port);
+        var server = Settings.AdvertisedAddress ?? Settings.Listen!.GetReachableAddress(host, Address.Port);
+        Node.Advertise(new RedisAddresses(server, sentinel));
+    }
+
+    private void OnTimer()
+    {
+        CloseTimedOutConnections();
+        AnnounceOwner();
+        if (Node.LastingOutage is null)
+            return;
+        // Redis clients look for another server only when their connection ends. New connections stay open for a moment, so
+        // that an operator can inspect the node.
+        var cutoffMs = Time.MonotonicMs() - (long)TimeoutCheckInterval.TotalMilliseconds;
+        foreach (var client in _clients.Values.Where(client => client.Session.ConnectedMs < cutoffMs))
+            client.Drain();
+    }
+
+    // Tells the subscribed Sentinel clients about a new preferred owner. Polling omits the changes that are quickly reverted.
+    private void AnnounceOwner()
+    {
+        if (SentinelAddress is null || Node.Service.OwnerAddress is not { } owner)
+            return;
+        var previous = Interlocked.Exchange(ref _announcedOwner, owner);
+        if (previous is null || previous == owner)
+            return;
+        var message = SentinelCommands.CreateSwitchMessage(Settings.SentinelServiceName, previous, owner);
+        foreach (var client in _clients.Values.Where(client => client.Session.IsSentinel))
+            client.Notifications.Announce(message);
+    }
+
     // The timer is not periodic, because an overdue periodic timer fires twice in quick succession.
     private void ScheduleTimeoutCheck() => _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
 
@@ -388,13 +461,13 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
-    private void ConfigurePipeline(ListenOptions listen, ServerTls? tls)
+    private void ConfigurePipeline(ListenOptions listen, ServerTls? tls, bool isSentinel)
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
             new TlsListener(tls, TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs), text =>
                 Warnings.LogWarning(310, text)
             ).AddTo(listen);
-        listen.Run(ServeAsync);
+        listen.Run(context => ServeAsync(context, isSentinel));
     }
 }

@@ -61,11 +61,11 @@ internal sealed class BlockingPop(CommandCall call)
             // type does not end the wait.
             var mustPop = isFirst && mayFail;
             if (!mustPop)
-                await Client.BlockAsync(() => waiter.IsWoken || waiter.HasTimedOut || waiter.Error is not null);
+                await Client.BlockAsync(() => waiter.IsWoken || waiter.HasTimedOut || waiter.HasFailed);
             if (Client.HasInputEnded)
                 return Stop();
-            if (waiter.Error is { } error)
-                return Responses.Fail(error);
+            if (waiter.HasFailed || Client.IsDraining)
+                return Disconnect();
             // Before timing out, try to pop even elements meant for older waiters, because null must mean that the keys were
             // empty.
             var shouldPop = mustPop || mayHaveElements || waiter.IsWoken;
@@ -76,8 +76,7 @@ internal sealed class BlockingPop(CommandCall call)
         }
     }
 
-    // Returns null if no source key has an element. Transient refusals are retried until the request timeout, because some job
-    // queue clients exit when they receive an error.
+    // Returns null if no source key has an element. Transient refusals are retried until the request timeout.
     private async Task<ResponseWriter?> PopAsync()
     {
         for (var startedAt = Stopwatch.GetTimestamp(); ; await Task.Delay(RetryDelay, call.Account.Terminated))
@@ -91,9 +90,12 @@ internal sealed class BlockingPop(CommandCall call)
             }
             await Client.Batch.RunAsync();
             call.IsLong = pop.IsLong;
+            if (pop.Refusal == RefusalCode.Cancelled && Client.HasInputEnded)
+                return Stop();
             var mustRetry =
-                pop.Refusal is RefusalCode.NoQuorum or RefusalCode.Busy or RefusalCode.TimedOut or RefusalCode.NotReady
-                && Stopwatch.GetElapsedTime(startedAt) < call.Server.Budget.Timeout;
+                pop.Refusal is RefusalCode.NoQuorum or RefusalCode.Busy or RefusalCode.TimedOut or RefusalCode.NotReady;
+            if (mustRetry && (Client.IsDraining || Stopwatch.GetElapsedTime(startedAt) >= call.Server.Budget.Timeout))
+                return Disconnect();
             if (!mustRetry && !HasNullResponse(pop))
                 return pop.Response;
             Client.Batch.Clear();
@@ -120,6 +122,13 @@ internal sealed class BlockingPop(CommandCall call)
         var buffer = new ArrayBufferWriter<byte>();
         pop.Response(new RespWriter(buffer));
         return buffer.WrittenSpan is [(byte)'_', ..] or [(byte)'*' or (byte)'$', (byte)'-', ..];
+    }
+
+    // Ends the wait without a response. Some job queue clients exit after an error, but all of them reconnect.
+    private ResponseWriter Disconnect()
+    {
+        Client.Close();
+        return _ => { };
     }
 
     // Gives up without popping when the input has ended. The client may have exited, in which case the element would be lost.

@@ -152,7 +152,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         }
         catch (RangeRefusedException e)
         {
-            return Responses.Fail(RespErrors.FromResult(Spec.Name, e.Result));
+            return Responses.Fail(RespErrors.FromResult(Spec.Name, e.Result, Server.IsInOutage));
         }
         catch (Exception e)
             when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
@@ -178,7 +178,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         Response = Responses.Fail(
             Queued is not null && result.Reason == RefusalCode.BadRequest
                 ? $"EXECABORT Transaction discarded because of: {result.Message}"
-                : RespErrors.FromResult(Spec.Name, result)
+                : RespErrors.FromResult(Spec.Name, result, Server.IsInOutage)
         );
     }
 

@@ -71,6 +71,11 @@ internal static class CommandRules
             : null;
     }
 
+    /// <summary>Returns true if a command remains available during an outage, because logins and diagnoses need it.</summary>
+    public static bool IsAvailableInOutage(CommandSpec spec) =>
+        (spec.Flags & (CommandFlags.NoAuth | CommandFlags.Admin)) != 0
+        || spec.Name is "INFO" or "CLIENT" or "COMMAND" or "CONFIG" or "SENTINEL" or "FIRECLOUD.STATUS" or "FIRECLOUD.NODES";
+
     // Refuses key access after a failed SELECT, because some clients ignore that error and would unknowingly use database 0.
     private static string? GetDatabaseError(CommandCall call)
     {

@@ -18,9 +18,12 @@ internal interface IClientContext : IPushClient
     /// <summary>True if the client has closed the connection or its sending side.</summary>
     bool HasInputEnded { get; }
 
+    /// <summary>True if the node closes the connection as soon as no command is in progress.</summary>
+    bool IsDraining { get; }
+
     /// <summary>
-    /// Flushes the pending responses, and then waits until a condition holds or the client closes its sending side. Push
-    /// notifications are still sent during the wait.
+    /// Flushes the pending responses, and then waits until a condition holds, the connection is drained or the client closes its
+    /// sending side. Push notifications are still sent during the wait.
     /// </summary>
     /// <param name="isReady">The condition, which is evaluated again after each <see cref="Wake"/>.</param>
     /// <exception cref="OperationCanceledException">The connection was terminated.</exception>

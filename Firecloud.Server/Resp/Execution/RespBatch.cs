@@ -49,6 +49,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private long _queuedBytes; // The size of the commands that were queued for the batch's EXECs.
     private long _expectedBytes; // The size of the large values that the commands may read.
 
+    /// <inheritdoc cref="ServerContext.IsInOutage"/>
+    public bool IsInOutage => client.Server.IsInOutage;
+
     /// <summary>True if the batch must run before more commands are added.</summary>
     public bool IsFull =>
         _operationCount >= Server.Settings.MaxPipeline

@@ -2,6 +2,7 @@
 // for its response cannot be reserved immediately, the command is deferred, and the connection submits it again with a larger
 // reservation.
 using System.Diagnostics;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -106,6 +107,12 @@ internal sealed class RespPipeline : Pipeline
             Retain(command, 0, 0);
             if (Client.Account.Flow.IsClosed)
                 throw new OperationCanceledException();
+            // The locks may have taken long. An element that is popped for a worker that has left meanwhile would be lost.
+            if (command.Call.Spec.Flags.HasFlag(CommandFlags.Blocking) && Client.HasInputEnded)
+            {
+                command.Abort = FailureResults.Cancelled;
+                return;
+            }
             var responseBytes = await command.EvaluateAsync(workspace, this);
             if (Admit(command, responseBytes, responseBytes) && workspace.Violation is null)
                 Retain(command, responseBytes, Math.Max(0, workspace.WrittenBytes - writtenBefore));

@@ -27,7 +27,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
         CreateOperation is null && Applied && Operation is { Kind: OperationKind.Put } or { DeletesKey: true };
 
     /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
-    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(spec.Name, Result);
+    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(spec.Name, Result, batch.IsInOutage);
 
     /// <summary>
     /// Gets the error for the client, or null if there is none. This is <see cref="Failure"/>, or WRONGTYPE if the key holds a

@@ -24,6 +24,9 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The local endpoint of the connection.</summary>
     public required EndPoint? LocalEndPoint { get; init; }
 
+    /// <summary>True if the client has connected to the Sentinel listener.</summary>
+    public bool IsSentinel { get; init; }
+
     /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
     public long ConnectedMs { get; } = time.MonotonicMs();
 

@@ -42,6 +42,9 @@ internal abstract class ServerContext
 
     public FirecloudNode Node { get; }
 
+    /// <summary>Gets a value indicating whether the node has no quorum or has not joined a cluster.</summary>
+    public bool IsInOutage => Node.Service.Outage is not null;
+
     public RespSettings Settings { get; }
 
     /// <summary>

@@ -7,7 +7,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
@@ -156,12 +155,12 @@ internal sealed class WaitQueues(ServerContext server, string user)
     }
 
     // Fails the waiters once reads have failed for a whole request timeout, so that the clients can try another node.
-    private void OnReadFailed(KeyQueue queue, in OperationResult refusal)
+    private void OnReadFailed(KeyQueue queue)
     {
         if (NowMs - (queue.FailingSinceMs ??= NowMs) < server.Node.Settings.RequestTimeoutMs)
             return;
         foreach (var waiter in queue.Waiters)
-            waiter.Fail(refusal);
+            waiter.Fail();
         queue.FailingSinceMs = null;
     }
 
@@ -183,7 +182,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
                 if (result.Kind == ResultKind.Done)
                     Offer(queue, result);
                 else
-                    OnReadFailed(queue, result);
+                    OnReadFailed(queue);
                 queue.IsReading = false;
                 if (queue.IsStale)
                     Refresh(queue);
@@ -308,7 +307,7 @@ internal sealed class Waiter(CommandCall call, Key[] keys)
 {
     private volatile bool _isWoken;
     private volatile bool _hasTimedOut;
-    private volatile string? _error;
+    private volatile bool _hasFailed;
 
     public IClientContext Client => call.Client;
 
@@ -330,8 +329,8 @@ internal sealed class Waiter(CommandCall call, Key[] keys)
 
     public bool HasTimedOut => _hasTimedOut;
 
-    /// <summary>Gets the error with which the wait must end, or null.</summary>
-    public string? Error => _error;
+    /// <summary>True if the wait must end, because the keys cannot be read.</summary>
+    public bool HasFailed => _hasFailed;
 
     public void Wake(long nowMs)
     {
@@ -348,11 +347,9 @@ internal sealed class Waiter(CommandCall call, Key[] keys)
         Client.Wake();
     }
 
-    public void Fail(in OperationResult refusal)
+    public void Fail()
     {
-        if (_error is not null)
-            return;
-        _error = RespErrors.FromResult(call.Spec.Name, refusal);
+        _hasFailed = true;
         Client.Wake();
     }
 }

@@ -195,6 +195,20 @@ internal sealed class ClientNotifications(
         }
     }
 
+    /// <summary>Queues a message of the server for each matching subscription, regardless of the user's key prefixes.</summary>
+    public void Announce(ChannelMessage message)
+    {
+        var (channel, payload) = message;
+        lock (_lock)
+        {
+            if (_subscriptions.GetNames(isPattern: false).Contains(channel, BytesComparer.Instance))
+                Enqueue(CreatePubSubMessage(null, channel, payload), message.Size);
+            foreach (var pattern in _subscriptions.GetNames(isPattern: true).Where(each => Glob.Matches(each, channel)))
+                Enqueue(CreatePubSubMessage(pattern, channel, payload), pattern.Length + message.Size);
+            UpdateMemoryUsage();
+        }
+    }
+
     /// <summary>Disconnects the client, because published messages for one of its subscriptions were discarded.</summary>
     public void OnMessagesLost(Subscription subscription, string reason)
     {

@@ -6,7 +6,8 @@ namespace Firecloud.Server.Resp.Wire;
 
 /// <summary>
 /// The error messages of the Redis protocol server. Clients interpret the first word of an error, so Firecloud avoids the
-/// prefixes that client libraries retry automatically (LOADING, TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK).
+/// prefixes that client libraries retry automatically (TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK). It uses LOADING
+/// only for commands that were not applied.
 /// </summary>
 internal static class RespErrors
 {
@@ -64,13 +65,17 @@ internal static class RespErrors
     [
         (
             "NOQUORUM",
-            "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."
+            "A cell that the command needs has no quorum. The command was not applied. Retry when that cell has recovered."
         ),
         ("BUSY", "The node is overloaded. The command was not applied. Retry with fewer concurrent commands."),
         ("TIMEDOUT", "The command did not complete within `request-timeout`. It was not applied and will not be applied later."),
         (
             "NOTREADY",
             "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."
+        ),
+        (
+            "LOADING",
+            "The node has no quorum, has not joined a cluster or is shutting down. The command was not applied. Use another node."
         ),
         ("DISKFULL", "Too many members lack disk space or memory. The command was not applied. Reads and deletes still work."),
         (
@@ -106,15 +111,21 @@ internal static class RespErrors
                 + "key prefixes."
             : DatabaseOutOfRange;
 
+    /// <summary>Returns the error of a node that cannot serve. Libraries treat its prefix as a connection failure.</summary>
+    public static string Unavailable(string reason) => $"LOADING {reason} The command was not applied. Use another node.";
+
     /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>
     /// <param name="command">The name of the command that issued the operation.</param>
     /// <param name="result">The result of the operation, which must be refused or unknown.</param>
-    public static string FromResult(string command, in OperationResult result)
+    /// <param name="isInOutage">True if this node has no quorum, so that the client should use another node.</param>
+    public static string FromResult(string command, in OperationResult result, bool isInOutage = false)
     {
         if (result.Kind == ResultKind.Unknown)
             return $"UNKNOWN {command} may have been applied: {result.Message}";
         var prefix = result.Reason switch
         {
+            // Celery reconnects after this prefix, but exits after any other.
+            RefusalCode.NoQuorum or RefusalCode.NotReady when isInOutage => "LOADING",
             RefusalCode.NoQuorum => "NOQUORUM",
             RefusalCode.Busy => "BUSY",
             RefusalCode.TimedOut => "TIMEDOUT",

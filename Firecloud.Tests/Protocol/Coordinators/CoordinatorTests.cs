@@ -206,6 +206,134 @@ public class CoordinatorTests
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
+    [Theory, InlineData("demotion"), InlineData("return"), InlineData("epoch")]
+    public void Hand_over_decides_every_write_to_a_hot_key(string cause)
+    {
+        const int Writes = 60;
+        for (var seed = 1; seed <= 100; seed++)
+        {
+            var cluster = new InMemoryCluster(seed, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+            var nodes = cluster.Nodes;
+            for (var node = 1; node < 4 && cause == "return"; node++)
+                nodes[node].SetReachable([0, 1, 2, 3], warmingUp: [0]);
+            cluster.Run(1, Operation.Increment(1));
+            List<PendingCall> calls = [];
+            bool? wasIdleWhenPaused = null;
+            for (var i = 0; i < Writes; i++)
+            {
+                // The nodes learn of the change at different times.
+                var informed = (i - 10) % 5 == 0 && i is >= 10 and < 30 ? (i + seed) % 4 : -1;
+                if (informed >= 0 && cause != "epoch")
+                    nodes[informed].SetReachable([0, 1, 2, 3], demoted: cause == "demotion" ? [0] : []);
+                if (i == 10 && cause == "epoch")
+                    nodes[1].PauseForEpoch(2, () => wasIdleWhenPaused = !nodes.Any(node => node.Proposer.HasUndecidedWrites));
+                calls.Add(cluster.Submit(1 + (i % 3), Operation.Increment(1)));
+                cluster.Deliver(count: 4);
+            }
+            cluster.RunUntilIdle();
+
+            Assert.Equal(Enumerable.Range(2, Writes), calls.Select(call => (int)GatewayHarness.GetResult(call).Number).Order());
+            Assert.All(calls, call => Assert.False(call.MayHaveRun));
+            Assert.Equal(cause == "epoch" ? true : null, wasIdleWhenPaused);
+            Assert.Equal(cause == "demotion" ? 0 : 1, nodes[0].Proposer.OwnedShardCount);
+        }
+    }
+
+    [Theory, InlineData(true), InlineData(false)]
+    public void Claimant_stops_waiting_when_the_owner_is_suspected_or_the_timeout_expires(bool isSuspected)
+    {
+        var node = CreateNode(0, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+        node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        var claiming = node.Flush();
+        Assert.Equal(2, Assert.Single(claiming.HandOvers).Member);
+        Assert.Empty(claiming.ToGateway);
+
+        if (isSuspected)
+            node.SetReachable([0, 1, 2, 3], suspected: [2]);
+        else
+            node.OnTick(100_750);
+
+        Assert.Equal(6u, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Ballot.Round);
+    }
+
+    [Fact]
+    public void Claimant_does_not_claim_again_after_a_competing_claim()
+    {
+        var node = CreateNode(0, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+        node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.Flush();
+
+        node.OnHandOvers(new HandOverBatch(2, [new HandOverClaim(0, Make.Ballot(7, 2))], [0]));
+
+        Assert.Empty(Assert.Single(node.Flush().HandOvers).Batch.Claims);
+        Assert.Equal(1, node.Proposer.OwnedShardCount);
+    }
+
+    [Theory, InlineData("suspected"), InlineData("installing")]
+    public void Write_is_not_retried_while_its_owner_is_late_and_cannot_be_replaced(string state)
+    {
+        var cluster = new InMemoryCluster();
+        foreach (var node in cluster.Nodes[1..])
+            node.SetReachable([1, 2, 3]);
+        cluster.Run(1, Operation.Increment(1));
+        var owner = Array.FindIndex(cluster.Nodes, node => node.Proposer.OwnedShardCount > 0);
+        var gateway = owner == 1 ? 2 : 1;
+        var call = cluster.Submit(gateway, Operation.Increment(1));
+
+        if (state == "suspected")
+        {
+            cluster.Nodes[gateway].SetReachable([1, 2, 3], suspected: [owner]);
+        }
+        else
+        {
+            cluster.Nodes[gateway].SetInstallingMembers([owner]);
+            cluster.Nodes[gateway].SetReachable([gateway]);
+        }
+        cluster.RunUntilIdle();
+
+        Assert.Equal((2, false), (GatewayHarness.GetResult(call).Number, call.MayHaveRun));
+    }
+
+    [Fact]
+    public void Every_write_to_a_hot_key_has_a_definite_result_when_its_owner_crashes()
+    {
+        const int Writes = 120;
+        for (var seed = 1; seed <= 100; seed++)
+        {
+            var limits = Limits.Proposer with { MaxDedupEntries = PackedDedupList.MaxEntries, BlindWriteDelayMs = 2000 };
+            var cluster = new InMemoryCluster(seed, Limits with { Proposer = limits });
+            for (var node = 1; node < 4; node++)
+                cluster.Run(node, Operation.Increment(1));
+            List<PendingCall> calls = [];
+            for (var i = 0; i < Writes; i++)
+            {
+                calls.Add(cluster.Submit(1 + (i % 3), Operation.Increment(1)));
+                cluster.Deliver(count: 6);
+            }
+            cluster.Crash(0);
+            cluster.RunUntilIdle();
+
+            Assert.Equal(Enumerable.Range(4, Writes), calls.Select(call => (int)GatewayHarness.GetResult(call).Number).Order());
+        }
+    }
+
+    [Fact]
+    public void Stopping_coordinator_completes_its_writes_and_then_announces_that_it_holds_no_ballot()
+    {
+        var cluster = new InMemoryCluster();
+        cluster.Run(0, Operation.Increment(1));
+        var call = cluster.Submit(0, Operation.Increment(1));
+        Assert.Null(cluster.Nodes[0].TryStop());
+        cluster.RunUntilIdle();
+
+        Assert.Equal(2, GatewayHarness.GetResult(call).Number);
+        Assert.All(cluster.Nodes[0].TryStop()!.Announcements, announcement => Assert.True(announcement.Ballot.IsNone));
+        cluster.Nodes[0].OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        Assert.Equal(ReplyStatus.NotReady, Assert.Single(cluster.Nodes[0].Flush().ToGateway).Batch.Replies[0].Status);
+    }
+
     [Fact]
     public void Coordinator_releases_all_shards_after_a_process_pause()
     {
@@ -302,7 +430,9 @@ public class CoordinatorTests
     public void Shard_owner_announces_chosen_versions_to_its_local_gateway()
     {
         var cluster = new InMemoryCluster();
-        var written = cluster.Run(nodeIndex: 1, Make.Put("a")).Version;
+        var call = cluster.Submit(1, Make.Put("a"));
+        cluster.Deliver(int.MaxValue);
+        var written = GatewayHarness.GetResult(call).Version;
         Assert.False(written.IsNone);
         Assert.True(cluster.Nodes[0].Gateway.GetFloor(0) < written);
         Assert.Equal(written, Assert.Single(cluster.Nodes[0].TakeAnnouncements()!.Announcements).Chosen);
@@ -352,14 +482,19 @@ public class CoordinatorTests
     private sealed class InMemoryCluster
     {
         private readonly ReplicaSet _replicas = new();
-        private readonly Coordinator[] _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i))];
+        private readonly Coordinator[] _nodes;
         private readonly Queue<Action>[] _channels = [.. Enumerable.Range(0, 16).Select(_ => new Queue<Action>())];
         private readonly Random? _random;
         private long _now = 100_000;
+        private int _crashed = -1;
 
         public Coordinator[] Nodes => _nodes;
 
-        public InMemoryCluster(int seed = 0) => _random = seed == 0 ? null : new Random(seed);
+        public InMemoryCluster(int seed = 0, CoordinatorLimits? limits = null)
+        {
+            _random = seed == 0 ? null : new Random(seed);
+            _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i, limits))];
+        }
 
         public OperationResult Run(int nodeIndex, Operation operation)
         {
@@ -380,22 +515,38 @@ public class CoordinatorTests
 
         public void RunUntilIdle()
         {
-            for (var idle = 0; idle < 40; )
+            for (var idle = 0; idle < 40; idle++)
             {
-                var ready = Enumerable.Range(0, 16).Where(p => _channels[p].Count > 0).ToArray();
-                if (ready.Length == 0)
+                Deliver(int.MaxValue);
+                _now += 50;
+                for (var i = 0; i < 4; i++)
                 {
-                    idle++;
-                    _now += 50;
-                    for (var i = 0; i < 4; i++)
-                    {
-                        _nodes[i].OnTick(_now);
-                        Flush(i);
-                    }
-                    continue;
+                    _nodes[i].OnTick(_now);
+                    Announce(i);
+                    Flush(i);
                 }
-                _channels[ready[_random?.Next(ready.Length) ?? 0]].Dequeue()();
             }
+        }
+
+        public void Crash(int crashed)
+        {
+            _crashed = crashed;
+            foreach (var node in MemberSet.FirstN(4).Without(crashed))
+                _nodes[node].SetReachable(MemberSet.FirstN(4).Without(crashed));
+        }
+
+        public void Deliver(int count)
+        {
+            for (; count > 0 && Array.FindAll(_channels, channel => channel.Count > 0) is { Length: > 0 } ready; count--)
+                ready[_random?.Next(ready.Length) ?? 0].Dequeue()();
+        }
+
+        private void Announce(int from)
+        {
+            if (_nodes[from].TakeAnnouncements() is not { } batch)
+                return;
+            foreach (var to in MemberSet.FirstN(4).Without(from))
+                Send(from, to, () => _nodes[to].OnAnnouncements(batch));
         }
 
         private void Flush(int from)
@@ -413,8 +564,11 @@ public class CoordinatorTests
                 Send(from, to, () =>
                     _nodes[to].OnRequests(batch, new ReplyTarget(from), new Requester(null, null, IsTrusted: true))
                 );
+            foreach (var (to, batch) in output.HandOvers)
+                Send(from, to, () => _nodes[to].OnHandOvers(batch));
             foreach (var (gateway, batch) in output.ToGateway)
                 Send(from, gateway.GetAddress<int>(), () => _nodes[gateway.GetAddress<int>()].OnReplies(batch));
+            output.OnPaused?.Invoke();
         }
 
         private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
@@ -427,6 +581,8 @@ public class CoordinatorTests
             _channels[4 * from + to]
                 .Enqueue(() =>
                 {
+                    if (from == _crashed || to == _crashed)
+                        return;
                     action();
                     Flush(to);
                 });

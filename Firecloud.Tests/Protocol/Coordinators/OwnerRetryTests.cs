@@ -25,6 +25,24 @@ public class OwnerRetryTests
     }
 
     [Fact]
+    public void Retries_at_a_new_owner_do_not_evict_each_other()
+    {
+        var crashed = new OwnerHarness(_replicas, self: 1).BecomeOwner();
+        var floor = crashed.Run(1, Operation.Increment(1)).Chosen;
+        crashed.Run(2, Operation.Increment(1));
+        var limits = OwnerHarness.Limits with { BlindWriteDelayMs = 2000 };
+        var owner = new OwnerHarness(_replicas, limits: limits).BecomeOwner(above: crashed.Ballot);
+
+        // Request 2 was applied before the crash, and request 3 is retried again after its entry has been evicted.
+        foreach (var number in new ulong[] { 3, 4, 5, 6, 7, 8, 9, 10, 2, 3 })
+        {
+            owner.Submit(Make.Request(number, Operation.Increment(1), crashed.Ballot, attempt: 2, floor: floor));
+            owner.DeliverAll();
+            Assert.Equal((ReplyStatus.Done, (long)number), (owner.ReplyTo(number)!.Status, owner.ReplyTo(number)!.Number));
+        }
+    }
+
+    [Fact]
     public void Shard_owner_serves_a_get_regardless_of_the_ballot_in_the_request()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();

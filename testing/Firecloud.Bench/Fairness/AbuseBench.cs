@@ -16,7 +16,7 @@ internal static class AbuseBench
         _ => Attack.All.SelectMany(CreateRows)
     );
 
-    private const string Unclear = "UNKNOWN or NOQUORUM for the attacker";
+    private const string Unclear = "UNKNOWN or LOADING for the attacker";
     private const string Guesses = "effective guesses per second";
     private const double MaxLatencyRatio = 10;
     private const double MaxGuessesPerSecond = 20;

@@ -13,7 +13,7 @@ internal static class OverloadBench
 {
     private const string Peak = "peak";
     private const string Offered = "offered per second";
-    private const string Unclear = "UNKNOWN, NOQUORUM or no response";
+    private const string Unclear = "UNKNOWN, LOADING or no response";
     private const int OverloadFactor = 10;
     private const double MinGoodputRatio = 0.8;
 

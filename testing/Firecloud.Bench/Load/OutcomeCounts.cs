@@ -10,7 +10,7 @@ internal sealed class OutcomeCounts
 {
     public const string Ok = "OK";
     public const string Unknown = "UNKNOWN";
-    public const string NoQuorum = "NOQUORUM";
+    public const string NoQuorum = "LOADING";
 
     /// <summary>The outcome of a request whose connection failed or was closed before the response arrived.</summary>
     public const string Closed = "closed";

@@ -53,7 +53,10 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         }
         try
         {
-            return await commands(command => _client!.ExecuteAsync(command, deadline.Token));
+            var result = await commands(command => _client!.ExecuteAsync(command, deadline.Token));
+            if (result.Error == "LOADING")
+                await DisposeAsync(); // The node closes the connection after this error.
+            return result;
         }
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {

@@ -20,6 +20,7 @@ internal static partial class ErrorClassifier
         "timeout",
         "Unknown",
         "NoQuorum",
+        "Loading",
         "Unavailable",
         "TimedOut",
     ];

@@ -132,6 +132,14 @@ internal sealed class SimMaster
         }
         if ((_maps is null ? _reconfigurator.PendingUpdate : _reconfigurator.TakeBroadcast()) is not { } update)
             return;
+        if (update.Configuration.Epoch > _node.Configuration.Epoch)
+            _node.PauseForEpoch(update.Configuration.Epoch, () => Broadcast(update));
+        else
+            Broadcast(update);
+    }
+
+    private void Broadcast(ConfigurationRecord update)
+    {
         _node.InstallConfiguration(update);
         foreach (var other in _node.Group.Nodes)
         {

@@ -36,6 +36,7 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
                 or ReplyBatch
                 or RefreshRequest
                 or AnnouncementBatch
+                or HandOverBatch
                 or PromisedBallots
                 or ConfigurationUpdate
                 or ConfigurationUpdateRequest

@@ -340,6 +340,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             case AnnouncementBatch batch:
                 Coordinator!.OnAnnouncements(batch);
                 break;
+            case HandOverBatch batch:
+                Coordinator!.OnHandOvers(batch);
+                break;
             case PromisedBallots promises:
                 Coordinator!.OnPromises(promises.ByShard);
                 break;
@@ -404,6 +407,14 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Scheduler.AfterInput();
     }
 
+    /// <inheritdoc cref="Coordinator.PauseForEpoch"/>
+    public void PauseForEpoch(uint epoch, Action onPaused)
+    {
+        Scheduler.BeforeInput();
+        Coordinator!.PauseForEpoch(epoch, onPaused);
+        Scheduler.AfterInput();
+    }
+
     public void Cancel(SimCall call)
     {
         Scheduler.BeforeInput();
@@ -416,7 +427,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         (View, Suspected) = (view, suspected);
         SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
         Scheduler.BeforeInput();
-        Coordinator!.SetReachable(view, simulation.Options.InjectsDemotions ? suspected : suspected.Without(Slot));
+        if (simulation.Options.InjectsDemotions)
+            Coordinator!.SetReachable(view, demoted: suspected);
+        else
+            Coordinator!.SetReachable(view, suspected.Without(Slot));
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
         Ranges?.OnViewChanged();
@@ -483,11 +497,14 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         }
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);
+        foreach (var (member, batch) in output.HandOvers)
+            SendTo(member, batch, Coordinator.Epoch);
         foreach (var (member, response) in output.RefreshResponses)
             SendTo(member, response, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
             simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
         Links?.Flush(ClockMs);
+        output.OnPaused?.Invoke();
     }
 
     /// <summary>

@@ -34,6 +34,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
                 || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
                 || proposer.Replies.Count > 0
+                || !Coordinator.Proposer.Context.HandOvers.IsIdle
                 || !Coordinator.Proposer.Refreshes.IsIdle
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
                 || node.Links is { HasOutput: true }
@@ -132,6 +133,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
             || Coordinator.Proposer.PendingPurgeCount > 0
+            || !Coordinator.Proposer.Context.HandOvers.IsIdle
             || !Coordinator.Proposer.Context.LockWaits.IsIdle
             || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)
             || node.IsBusy;

@@ -167,6 +167,11 @@ internal static class MutantRules
         public override bool MayHaveBeenEvicted(Record latest, Request request) => false;
     }
 
+    internal sealed class HistoryCoversFirstAttempts : AtMostOnceRules
+    {
+        public override bool IsCoveredByHistory(Request request, Ballot currentBallot) => true;
+    }
+
     internal sealed class TrustUnrecordedFailedCondition : AtMostOnceRules
     {
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => true;

@@ -41,6 +41,10 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         new("ExecuteBelowFloor", () => new Rules { AtMostOnce = new ExecuteBelowFloor() }),
         new("BlindWriteOmitsDedupWatermark", () => new Rules { AtMostOnce = new BlindWriteOmitsDedupWatermark() }),
         new("RetryIgnoresDedupWatermark", () => new Rules { AtMostOnce = new RetryIgnoresDedupWatermark() }),
+        new("HistoryCoversFirstAttempts", () => new Rules { AtMostOnce = new HistoryCoversFirstAttempts() })
+        {
+            PreferredSwarm = Swarms.HotKey,
+        },
         new("TrustUnrecordedFailedCondition", () => new Rules { AtMostOnce = new TrustUnrecordedFailedCondition() }),
         new("PurgeTombstoneAfterQuorum", () => new Rules { Purging = new PurgeTombstoneAfterQuorum() })
         {

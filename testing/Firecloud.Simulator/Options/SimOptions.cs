@@ -357,6 +357,8 @@ internal sealed record SimOptions
             Proposer = Proposer with
             {
                 MaxBatches = maxBatches,
+                MaxDedupEntries = seed % 3 == 0 ? 0 : 8,
+                HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2,
                 AcceptDelayMs = seed % 5 == 1 ? 10 : 0,
                 ThrottleAfterMs = seed % 7 < 3 ? 0 : Proposer.ThrottleAfterMs,
             },

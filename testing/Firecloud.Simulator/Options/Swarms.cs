@@ -294,6 +294,21 @@ internal static class Swarms
             }
         );
 
+    /// <summary>Gets the swarm in which so many increments overlap with takeovers that their entries are evicted.</summary>
+    public static Swarm HotKey { get; } =
+        new("hot-key", (options, r) =>
+            Demoting.Focus(options, r) with
+            {
+                Operations = 24,
+                MeanCallIntervalMs = 5,
+                MeanFaultIntervalMs = 40,
+                Weights = [1, 0, 0, 0, 0, 0, 0, 8],
+                ExpirationRate = 0,
+                InjectsDemotions = r.OneIn(2),
+                Proposer = options.Proposer with { MaxCachedKeys = 1000, BlindWriteDelayMs = 500 },
+            }
+        );
+
     /// <summary>
     /// Gets the swarm of read-modify-write operations, whose values reveal any request that was applied
     /// twice.
@@ -469,6 +484,7 @@ internal static class Swarms
         Streaming,
         WrongClock,
         Demoting,
+        HotKey,
     ];
 
     /// <summary>Gets every swarm.</summary>

@@ -30,7 +30,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);
     private static readonly TimeSpan Backoff = TimeSpan.FromMilliseconds(50);
-    private static readonly string[] RefusalPrefixes = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY"];
+    private static readonly string[] RefusalPrefixes = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY", "LOADING"];
 
     private readonly string _prefix = $"mixed-{Guid.NewGuid().ToString("N")[..6]}";
     private readonly ConcurrentQueue<(string Group, HistoryTransaction Transaction)> _history = [];

@@ -47,6 +47,8 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
                 block-cache = 4 MiB
               }
             }
+            # A slow test machine must not decide whether a client gets a refusal or is disconnected.
+            firecloud.advanced.resp.outage-grace = 1 h
             akka.loglevel = ERROR
             akka.coordinated-shutdown {
               run-by-clr-shutdown-hook = off

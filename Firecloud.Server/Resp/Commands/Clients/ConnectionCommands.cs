@@ -36,7 +36,7 @@ internal static class ConnectionCommands
             Syntax = "[message]",
             Group = Group,
             Summary =
-                "Returns PONG, or the message if one is given. The response does not indicate whether the cluster is healthy.",
+                "Returns PONG, or the message if one is given. Fails with LOADING if the node has had no quorum for two seconds.",
             Plan = Ping,
         },
         new("ECHO", 2, CommandFlags.Fast)
@@ -140,7 +140,7 @@ internal static class ConnectionCommands
         writer.Bulk("id");
         writer.Integer(session.Id);
         writer.Bulk("mode");
-        writer.Bulk("standalone");
+        writer.Bulk(session.IsSentinel ? "sentinel" : "standalone");
         writer.Bulk("role");
         writer.Bulk("master");
         writer.Bulk("modules");

@@ -80,7 +80,7 @@ internal static class PushCommands
         byte[][] channels = [.. call.Arguments.Skip(1)];
         if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
             return Fail(invalid);
-        string?[] prefixes = [.. channels.Select(c => GetWatchedPrefix(c, isPattern))];
+        string?[] prefixes = [.. channels.Select(c => call.Session.IsSentinel ? null : GetWatchedPrefix(c, isPattern))];
         if (pushes.ValidateCount(channels.Length, isPattern, prefixes.Count(p => p is not null)) is { } tooMany)
             return Fail(tooMany);
         var error = await ApplyAsync(call, [.. prefixes.OfType<string>()], () =>
@@ -102,6 +102,8 @@ internal static class PushCommands
         var maxKeyBytes = call.Server.Node.Limits.MaxKeyBytes;
         if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
             return error;
+        if (call.Session.IsSentinel)
+            return null;
         if (GetKeyPrefix(channel, isPattern) is { } prefix)
             return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);
         var start = isPattern ? Glob.GetLiteralPrefix(channel) : channel;

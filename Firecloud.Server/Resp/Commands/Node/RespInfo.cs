@@ -90,7 +90,11 @@ internal static class RespInfo
                 ("mem_clients_normal", server.Budget.Memory.Bytes),
                 ("maxmemory_clients", server.Settings.MemoryBytes),
             ],
-            "persistence" => [("loading", 0), ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0)],
+            "persistence" =>
+            [
+                ("loading", server.Node.LastingOutage is null ? 0 : 1),
+                ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0),
+            ],
             "stats" =>
             [
                 ("total_connections_received", server.Counters.Connections),

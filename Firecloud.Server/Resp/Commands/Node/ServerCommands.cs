@@ -53,6 +53,13 @@ internal static class ServerCommands
                 + $"{string.Join(", ", RedisEncodings.Thresholds.Select(threshold => $"`{threshold.Name}`"))}.",
             Plan = Config,
         },
+        new("ROLE", 1, CommandFlags.Fast)
+        {
+            Group = Group,
+            Since = "2.8.12",
+            Summary = "Returns the role `master` without replicas, because every node accepts writes.",
+            Plan = _ => WriteRole,
+        },
         new("TIME", 1, CommandFlags.Fast)
         {
             Group = Group,
@@ -166,6 +173,14 @@ internal static class ServerCommands
             ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
             .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),
         ];
+
+    private static void WriteRole(RespWriter writer)
+    {
+        writer.Array(3);
+        writer.Bulk("master");
+        writer.Integer(0);
+        writer.Array(0);
+    }
 
     private static void WriteTime(RespWriter writer, DateTimeOffset now)
     {

@@ -1,0 +1,118 @@
+using Firecloud.Lab.Network;
+using Firecloud.Lab.Stores;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Network;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Lab;
+
+/// <summary>Measures the outage of each Redis library when its node fails. See docs/guides/redis-clients.md.</summary>
+[Collection("Exclusive"), Trait("Category", "Soak")]
+public sealed class ClientFailoverTests(ITestOutputHelper output)
+{
+    private const int Nodes = 4;
+    private const int SentinelPort = 7479;
+    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(40);
+
+    [ConditionalTheory(Needs.NetworkNamespaces, Needs.HAProxy, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
+    [InlineData("kill"), InlineData("partition"), InlineData("blackout")]
+    public async Task Every_library_recovers_through_Sentinel_and_through_HAProxy(string fault)
+    {
+        await using var network = await LabNetwork.CreateAsync(Nodes);
+        var options = FirecloudStore.CreateOptions(network, Nodes, settings: null);
+        var listeners = $"firecloud {{ resp.sentinel.listen = \"*:{SentinelPort}\", http.listen = \"*:9808\" }}";
+        await using var cluster = await ProcessCluster.StartAsync(options with { Settings = $"{options.Settings}\n{listeners}" });
+        var proxyAddress = $"127.0.0.1:{FreePorts.Tcp(1)[0]}";
+        await using var proxy = StartProxy(network, proxyAddress);
+        await Processes.Poll.UntilAsync(
+            () => Enumerable.Range(1, Nodes - 1).All(node => proxy.Log.Contains($"node-{node} is stopping")),
+            "HAProxy did not select the master."
+        );
+        await using var probes = new FailoverProbes();
+        await probes.StartAsync("sentinel", GetAddresses(network, Nodes, SentinelPort));
+        await probes.StartAsync("proxy", [proxyAddress]);
+
+        await MeasureAsync(probes, () => fault switch
+            {
+                "kill" => cluster.Node(0).KillAsync(),
+                "partition" => DropAsync(network, $"! -s {network.Slot.HostAddress}"),
+                _ => DropAsync(network, ""),
+            });
+    }
+
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.Redis, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
+    public async Task Every_library_recovers_when_a_Redis_master_with_Sentinel_is_killed()
+    {
+        const int Servers = 3;
+        await using var network = await LabNetwork.CreateAsync(Servers);
+        using var directory = new WorkDirectory();
+        var master = $"{network.Address(0)} 6379";
+        var monitor = $"sentinel monitor firecloud {master} 2\nsentinel down-after-milliseconds firecloud 5000";
+        ServerProcess[] processes =
+        [
+            .. Enumerable.Range(0, Servers).Select(node => Start(node, "server", node == 0 ? "" : $"replicaof {master}")),
+            .. Enumerable.Range(0, Servers).Select(node => Start(node, "sentinel", monitor, "--sentinel")),
+        ];
+        try
+        {
+            await Processes.Poll.UntilAsync(
+                () => processes[Servers..].All(each => each.Log.Split("+slave slave").Length >= Servers),
+                "The Sentinels did not find the replicas."
+            );
+            await using var probes = new FailoverProbes();
+            await probes.StartAsync("sentinel", GetAddresses(network, Servers, 26379));
+            await MeasureAsync(probes, processes[0].KillAsync);
+        }
+        finally
+        {
+            await Task.WhenAll(processes.Select(process => process.KillAsync()));
+        }
+
+        ServerProcess Start(int node, string role, string settings, params string[] arguments)
+        {
+            var data = directory.CreateSubdirectory($"{role}-{node}");
+            var file = Path.Combine(data, "redis.conf");
+            File.WriteAllText(file, $"protected-mode no\ndir {data}\n{settings}\n");
+            return ServerProcess.Start(network.Slot.InNamespace(node, "redis-server", [file, .. arguments]));
+        }
+    }
+
+    private static string[] GetAddresses(LabNetwork network, int nodes, int port) =>
+        [.. Enumerable.Range(0, nodes).Select(node => $"{network.Address(node)}:{port}")];
+
+    private static ServerProcess StartProxy(LabNetwork network, string address)
+    {
+        var settings = File.ReadAllText(Path.Combine(Command.Root, "deploy", "haproxy.cfg"))
+            .Replace("bind :6379", $"bind {address}");
+        for (var node = 0; node < Nodes; node++)
+            settings = settings.Replace($"10.0.0.{node + 1}:", $"{network.Address(node)}:");
+        var file = Path.Combine(network.Slot.WorkDirectory, "haproxy.cfg");
+        File.WriteAllText(file, settings);
+        return ServerProcess.Start(Command.Program("haproxy", "-db", "-f", file));
+    }
+
+    // Drops the matching packets that arrive at the master, and all packets that it sends to the same addresses.
+    private static Task DropAsync(LabNetwork network, string source) =>
+        LabSlot.ConfigureAsync(
+            network.Slot.InNamespace(0, "iptables-restore", "-w", "5"),
+            $"*filter\n-A INPUT {source} -j DROP\n-A OUTPUT {source.Replace("-s", "-d")} -j DROP\nCOMMIT\n"
+        );
+
+    // The times are reported instead of asserted, because they depend on the machine.
+    private async Task MeasureAsync(FailoverProbes probes, Func<Task> injectFault)
+    {
+        // The second wait lets the libraries finish their startup and catch up with their queues.
+        AssertRecovered(await probes.MeasureAsync(FailoverProbes.NowMs, MaxOutage));
+        AssertRecovered(await probes.MeasureAsync(FailoverProbes.NowMs + 5000, MaxOutage));
+        await injectFault();
+        var outages = await probes.MeasureAsync(FailoverProbes.NowMs, MaxOutage);
+        foreach (var (name, outageMs) in outages.OrderBy(each => each.Key))
+            output.WriteLine($"{name}: {outageMs} ms");
+        AssertRecovered(outages);
+
+        void AssertRecovered(Dictionary<string, long?> times) =>
+            Assert.All(times, each => Assert.True(each.Value is not null, probes.GetOutput(each.Key)));
+    }
+}

@@ -1,0 +1,120 @@
+// A retry has a definite result only if the record lists every request since the retry's floor. On a contended key, that is far
+// more than the usual few entries. The owner remembers the evicted entries of such a key, and adds them to the key's last record
+// in each batch, which is the record that a new owner reads. See "Deduplication list rule" in docs/internals/protocol.md.
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>Extends the deduplication lists of the keys that many clients write concurrently.</summary>
+/// <param name="maxEntries">The maximum length of an extended list.</param>
+internal sealed class ContendedKeys(int maxEntries)
+{
+    private const int MaxKeys = 256;
+    private const int MaxRecordBytes = 16 << 10; // A larger record might not fit into a frame with a long list.
+    private const int IdleAfterMs = 2000;
+
+    private readonly Dictionary<KeyState, History> _histories = [];
+    private readonly Dictionary<Record, History> _unsent = [];
+
+    /// <summary>Tracks a write. Call this method before the record becomes the key's latest.</summary>
+    /// <param name="state">The state of the key.</param>
+    /// <param name="record">The new record.</param>
+    /// <param name="request">The request that caused the write, or null for an internal write.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnWrite(KeyState state, Record record, Request? request, long nowMs)
+    {
+        if (state.Latest is not { } previous || maxEntries <= Record.MaxRecentRequests)
+            return;
+        if (!_histories.TryGetValue(state, out var history))
+        {
+            if (_histories.Count >= MaxKeys || !IsContended(state, previous, record, request))
+                return;
+            history = new History(previous);
+            _histories.Add(state, history);
+        }
+        if (request is not null && record.TryFindRequest(request.Id, out var entry) && entry.Version == record.Version)
+            history.Add(entry, request.Floor, maxEntries);
+        history.LastWriteMs = nowMs;
+        _unsent.Remove(previous);
+        _unsent[record] = history;
+    }
+
+    /// <summary>Replaces the last record of each contended key with a copy that has the extended list.</summary>
+    /// <param name="writes">All writes since the previous batch, or an empty array if no batch is sent yet.</param>
+    public void Extend(ReplicaItem[] writes)
+    {
+        if (_unsent.Count == 0 || writes.Length == 0)
+            return;
+        foreach (ref var write in writes.AsSpan())
+        {
+            if (write.Record is { } record && _unsent.TryGetValue(record, out var history))
+                write = write with { Record = history.TrimAndExtend(record) };
+        }
+        _unsent.Clear();
+    }
+
+    /// <summary>Forgets the keys that are no longer contended or no longer owned.</summary>
+    public void OnTick(long nowMs)
+    {
+        foreach (var (state, history) in _histories)
+        {
+            if (state.Latest is null || !history.IsNeeded || nowMs - history.LastWriteMs > IdleAfterMs)
+                _histories.Remove(state);
+        }
+    }
+
+    private static bool IsContended(KeyState state, Record previous, Record record, Request? request)
+    {
+        var entries = previous.PackedDedupList.Count;
+        if (entries != Record.MaxRecentRequests)
+            return entries > Record.MaxRecentRequests; // The previous owner has extended the list.
+        return request is not null && (state.InFlight.Count > 1 || record.DedupWatermark > request.Floor);
+    }
+
+    // All requests that have written a key since the watermark, oldest first.
+    private sealed class History(Record start)
+    {
+        private readonly List<DedupEntry> _entries = [.. start.RecentRequests];
+        private RecordVersion _watermark = start.DedupWatermark;
+        private int _capacity = start.PackedDedupList.Count;
+
+        public long LastWriteMs { get; set; }
+
+        public bool IsNeeded => _capacity > Record.MaxRecentRequests;
+
+        public void Add(DedupEntry entry, RecordVersion floor, int maxEntries)
+        {
+            _entries.Add(entry);
+            // Leave room for twice the lag of this request, because the requests that a failure interrupts have waited longer.
+            _capacity = Math.Clamp(Math.Max(2 * CountSince(floor), _capacity - 1), Record.MaxRecentRequests, maxEntries);
+        }
+
+        public Record TrimAndExtend(Record record)
+        {
+            if (_entries.Count - _capacity is > 0 and var excess)
+            {
+                _watermark = RecordVersion.Max(_watermark, _entries[excess - 1].Version);
+                _entries.RemoveRange(0, excess);
+            }
+            if (_watermark >= record.DedupWatermark || record.SizeInBytes > MaxRecordBytes)
+                return record;
+            return record.WithDedupList(_watermark, CollectionsMarshal.AsSpan(_entries));
+        }
+
+        private int CountSince(RecordVersion floor)
+        {
+            var low = 0;
+            for (var high = _entries.Count; low < high; )
+            {
+                var middle = (low + high) / 2;
+                if (_entries[middle].Version > floor)
+                    high = middle;
+                else
+                    low = middle + 1;
+            }
+            return _entries.Count - low;
+        }
+    }
+}
