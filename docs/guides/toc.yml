@@ -1,5 +1,7 @@
 - name: Using the .NET client
   href: client.md
+- name: Connecting Redis clients
+  href: redis-clients.md
 - name: Setting up ASP.NET Core
   href: aspnet-core.md
 - name: Akka.NET clusters
