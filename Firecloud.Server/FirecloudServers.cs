@@ -72,7 +72,7 @@ public sealed class FirecloudServers : IAsyncDisposable
         }
     }
 
-    /// <summary>Completes the commands in progress, closes the connections and stops the servers. The node keeps running.</summary>
+    /// <summary>Completes the commands in progress and stops the servers. The node keeps running.</summary>
     /// <remarks>The coordinated shutdown of the node's actor system also stops the servers.</remarks>
     public ValueTask DisposeAsync() => new(_stopping.Value);
 

@@ -19,6 +19,7 @@
 //
 //   Sends                To                              Receives
 //   PendingRequest       the local coordinator           OperationCompleted, with the result of a quorum read or write
+//   PauseForEpoch        the local coordinator           a callback, when the writes in flight have completed
 //   ConfigurationUpdate  every member                    ConfigurationInstalled, from this node only
 //   RangePageRequest     the replicas                    RangePage with the records to copy
 //   Ingest               the replicas of another cell    IngestAck

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.IntegrationTests.Docs;
 using Firecloud.IntegrationTests.Processes;
 using Firecloud.TestSupport.Processes;
 using Hangfire;
@@ -14,9 +15,6 @@ namespace Firecloud.IntegrationTests.Lab;
 /// </summary>
 public sealed class FailoverProbes : IAsyncDisposable
 {
-    private const string Settings =
-        "connectTimeout=500,connectRetry=1,syncTimeout=1000,asyncTimeout=1000,keepAlive=1,abortConnect=false";
-
     private static readonly Lock FileLock = new();
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(250);
 
@@ -56,10 +54,9 @@ public sealed class FailoverProbes : IAsyncDisposable
         Start("node", "failover.mjs", "ioredis");
         Start("node", "failover.mjs", "node-redis");
         Start("ruby", "failover.rb", "sidekiq", "sidekiq-worker");
-        var service = route == "sentinel" ? ",serviceName=firecloud" : "";
-        var options = ConfigurationOptions.Parse($"{string.Join(',', addresses)}{service},{Settings}");
-        options.BacklogPolicy = BacklogPolicy.FailFast;
-        options.ReconnectRetryPolicy = new LinearRetry(500);
+        var options = RedisClientSettings.Create(string.Join(',', addresses));
+        if (route != "sentinel")
+            options.ServiceName = null;
         var connection = await ConnectionMultiplexer.ConnectAsync(options);
         _clients.Push(connection);
         Repeat($"StackExchange.Redis {route}", (path, startedMs) =>

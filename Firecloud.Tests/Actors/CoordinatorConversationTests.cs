@@ -192,6 +192,11 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         var promised = Make.Ballot(round: 7, node: 2);
         Respond(accept, ReplicaResponseItem.Refused(accept.CallId, promised), from: [1]);
+
+        // The holder of that ballot still responds, so the owner waits until it has completed its writes.
+        var claim = Assert.Single(Coordinators[2].ExpectMsg<HandOverBatch>().Claims);
+        ExpectNoMsgAt(Replicas);
+        SendRemote(new HandOverBatch(2, [], [claim.Shard]), Coordinators[2]);
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
         Assert.True(prepare.Ballot > promised);
 

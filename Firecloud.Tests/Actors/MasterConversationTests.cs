@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Master;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -59,6 +60,11 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         (write, var replaced) = ExpectCompareAndSet();
         Assert.Equal((2u, "node4:1000"), (replaced.Configuration.Epoch, $"{replaced.Configuration.Members[3]}"));
         Commit(write);
+
+        // A new epoch ends every ballot, so the coordinators complete their writes first.
+        var pause = Coordinators[LocalMember].ExpectMsg<PauseForEpoch>();
+        ExpectNoMsgAt([.. Replicas, .. MembershipActors]);
+        pause.OnPaused();
         Install(ExpectBroadcast(replaced));
 
         // In its third and last step, the membership change removes the target member list from the configuration.

@@ -36,10 +36,11 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             }
             // A guide that is named after a sample project must show that project's program.
             var program = Path.Combine(Command.Root, "samples", Path.GetFileNameWithoutExtension(path), "Program.cs");
+            var project = Path.GetFileName(path) == "redis-clients.md" ? "Firecloud.IntegrationTests" : "Firecloud.Tests";
             var blocks = File.Exists(program)
                 ? [File.ReadAllText(program)]
-                : CodeSamples.ReadMarked("Firecloud.Tests", Path.GetFileName(path));
-            Assert.True(blocks.Count > 0, $"No source file in Firecloud.Tests/Docs has a code sample for {path}.");
+                : CodeSamples.ReadMarked(project, Path.GetFileName(path));
+            Assert.True(blocks.Count > 0, $"No source file in {project}/Docs has a code sample for {path}.");
             Assert.Equal(blocks, CodeSamples.ReadMarkdown(path));
         }
     }

@@ -106,11 +106,11 @@ internal static class RangeCommands
         KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
 
     /// <summary>Returns the error response for a deletion, or null if the deletion did not fail.</summary>
-    internal static string? GetDeletionError(string command, RangeDeletion deletion)
+    internal static string? GetDeletionError(string command, RangeDeletion deletion, bool isInOutage = false)
     {
         if (deletion.Failure is not { } failure)
             return null;
-        var error = RespErrors.FromResult(command, failure);
+        var error = RespErrors.FromResult(command, failure, isInOutage);
         return failure.Kind == ResultKind.Unknown ? $"{error} At least {deletion.Deleted} keys were deleted."
             : deletion.Deleted == 0 ? error
             : $"PARTIAL {command} deleted only {deletion.Deleted} keys. It is safe to retry. {error}";
@@ -189,7 +189,9 @@ internal static class RangeCommands
             );
         }
         var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit);
-        return GetDeletionError(call.Spec.Name, deletion) is { } error ? Fail(error) : writer => writer.Ok();
+        return GetDeletionError(call.Spec.Name, deletion, call.Server.IsInOutage) is { } error
+            ? Fail(error)
+            : writer => writer.Ok();
     }
 
     private static async Task<ResponseWriter> DeletePrefixAsync(CommandCall call, UserRanges ranges)
@@ -203,7 +205,7 @@ internal static class RangeCommands
         if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)
             return Fail($"ERR {call.Spec.Name}: {invalid}");
         var deletion = await DeleteAsync(call, ranges, interval, limit);
-        if (GetDeletionError(call.Spec.Name, deletion) is { } error)
+        if (GetDeletionError(call.Spec.Name, deletion, call.Server.IsInOutage) is { } error)
             return Fail(error);
         ResponseWriter count = writer => writer.Integer(deletion.Deleted);
         return query.Limit is null ? count : WithCursor(query.FormatCursor(deletion.Remaining), count);
