@@ -106,6 +106,8 @@ internal sealed class RespSettings
         if (text.Length == 0)
             return null;
         var isValid = HostPort.ParseOrGetError(text, out var host, out var port) is null && HostPort.IsHost(host);
+        if (host is "0.0.0.0" or "[::]")
+            throw reader.InvalidSetting(key, text, "a wildcard address. Use the address to which clients connect.");
         return isValid
             ? $"{host}:{port}"
             : throw reader.InvalidSetting(key, text, "not a valid address. Use host:port, for example db1.example.com:7379.");

@@ -104,7 +104,7 @@ public sealed class PlannedRestartTests(ITestOutputHelper output)
         );
     }
 
-    // A stopping node may close its connections, but only between commands, so a command without a response must have had no effect.
+    // A stopping node closes its connections only between commands, so a command without a response must have had no effect.
     private async Task RunRedisClientAsync(LabNetwork network, int node, string name, string[] commands)
     {
         while (!_isDone)

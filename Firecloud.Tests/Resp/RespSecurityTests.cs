@@ -162,6 +162,7 @@ public sealed class RespSecurityTests
     }
 
     [Theory]
+    [InlineData("advertise = \"0.0.0.0:7379\"", "firecloud.resp.advertise = 0.0.0.0:7379", "wildcard")]
     [InlineData("listen = nowhere", "firecloud.resp.listen = nowhere", "Use host:port")]
     [InlineData("listen = \"a:65536\"", "firecloud.resp.listen = a:65536", "port from 0 to 65535")]
     [InlineData("max-clients = 0", "firecloud.resp.max-clients = 0", "allowed range is 1 to 1000000")]
