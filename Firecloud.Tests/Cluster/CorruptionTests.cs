@@ -70,7 +70,8 @@ public class CorruptionTests(ITestOutputHelper output)
         // corruption only after it has started.
         FlipBit(Directory.GetFiles(cluster.GetDataDirectory(Node), "*.sst").MaxBy(f => new FileInfo(f).Length)!, 100);
         cluster.StartNode(Node);
-        await cluster.UntilAsync(Node, s => s.State == "voting" && s.Store!.MovedAsideDirectories.Count == 1);
+        await cluster.UntilAsync(Node, s => s.Store?.MovedAsideDirectories.Count == 1);
+        await WaitUntilVotingAsync(cluster);
         await AssertAllValuesAsync(cluster);
         var reason = Directory.GetFiles(
             (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories[0],
