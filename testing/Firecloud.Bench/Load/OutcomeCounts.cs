@@ -10,7 +10,10 @@ internal sealed class OutcomeCounts
 {
     public const string Ok = "OK";
     public const string Unknown = "UNKNOWN";
-    public const string NoQuorum = "LOADING";
+    public const string NoQuorum = "NOQUORUM";
+
+    // A node that has no quorum itself returns this error to Redis clients instead of NOQUORUM.
+    private const string Loading = "LOADING";
 
     /// <summary>The outcome of a request whose connection failed or was closed before the response arrived.</summary>
     public const string Closed = "closed";
@@ -27,6 +30,8 @@ internal sealed class OutcomeCounts
     {
         var text = outcome.AsSpan().TrimStart('-');
         var kind = text.IndexOf(' ') is >= 0 and var end ? text[..end] : text;
+        if (kind is Loading)
+            kind = NoQuorum;
         if (!_counts.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(kind, out var count))
             count = _counts.GetOrAdd(kind.ToString(), _ => new StrongBox<long>());
         // Print the first unknown outcome, because only its message distinguishes between the possible causes.
