@@ -68,7 +68,7 @@ internal static class CommandsMarkdown
         var text = new StringBuilder(Introduction.ReplaceLineEndings("\n"));
         AppendLine(text, "");
         AppendLine(text, "## Firecloud-specific errors");
-        AppendLine(text, "Redis client libraries do not automatically retry any of these errors.");
+        AppendLine(text, "Some client libraries retry `LOADING`, which is safe. They do not retry the other errors.");
         AppendLine(text, "");
         AppendLine(text, "| Error prefix | Meaning |");
         AppendLine(text, "| --- | --- |");

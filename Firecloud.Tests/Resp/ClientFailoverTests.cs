@@ -42,7 +42,7 @@ public sealed class ClientFailoverTests
         }
         await using (var admin = await cluster.ConnectAsync(0))
             Assert.Contains("loading:1", await admin.ExecuteAsync("INFO", "persistence"), StringComparison.Ordinal);
-        Assert.DoesNotContain("127.0.0.1", await cluster.AskSentinelAsync(0), StringComparison.Ordinal);
+        Assert.Equal("nil", await cluster.AskSentinelAsync(0));
         Assert.Equal(HttpStatusCode.ServiceUnavailable, await cluster.ProbeAsync(0));
 
         await cluster.Nodes.PartitionAsync([0], [1, 2, 3], heal: true);

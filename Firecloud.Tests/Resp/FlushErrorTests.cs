@@ -23,6 +23,6 @@ public sealed class FlushErrorTests
             .Split(' ')
             .Select(kind => new OperationResult(Enum.Parse<ResultKind>(kind, ignoreCase: true)) { Reason = RefusalCode.Busy });
         var deletion = new RangeDeletion(deleted, null, RangeDeletion.SelectFailure([.. results]));
-        Assert.Equal(expected, RangeCommands.GetDeletionError("FLUSHALL", deletion)?.Split(' ')[0]);
+        Assert.Equal(expected, RangeCommands.GetDeletionError("FLUSHALL", deletion, isInOutage: false)?.Split(' ')[0]);
     }
 }

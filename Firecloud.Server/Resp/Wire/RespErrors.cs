@@ -118,7 +118,7 @@ internal static class RespErrors
     /// <param name="command">The name of the command that issued the operation.</param>
     /// <param name="result">The result of the operation, which must be refused or unknown.</param>
     /// <param name="isInOutage">True if this node has no quorum, so that the client should use another node.</param>
-    public static string FromResult(string command, in OperationResult result, bool isInOutage = false)
+    public static string FromResult(string command, in OperationResult result, bool isInOutage)
     {
         if (result.Kind == ResultKind.Unknown)
             return $"UNKNOWN {command} may have been applied: {result.Message}";

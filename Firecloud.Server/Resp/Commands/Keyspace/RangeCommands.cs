@@ -106,7 +106,7 @@ internal static class RangeCommands
         KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
 
     /// <summary>Returns the error response for a deletion, or null if the deletion did not fail.</summary>
-    internal static string? GetDeletionError(string command, RangeDeletion deletion, bool isInOutage = false)
+    internal static string? GetDeletionError(string command, RangeDeletion deletion, bool isInOutage)
     {
         if (deletion.Failure is not { } failure)
             return null;
