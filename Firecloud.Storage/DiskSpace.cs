@@ -5,7 +5,8 @@
 // The following thresholds apply to the free space, where W is the size of one write buffer.
 //
 // The disk counts as full below 3 W plus the pending batch, because two buffers may await a flush while a third is being logged.
-// When the free space reaches the reserve size plus 6 W, the reserve is recreated and the disk no longer counts as full.
+// When the free space reaches the reserve size plus 6 W, the reserve is recreated and the disk no longer counts as full. If the
+// next compaction is larger than the reserve, both thresholds rise by the difference.
 //
 // The disk counts as exhausted below 2 W plus the pending batch. The replica then stops all writes, because the next sync could
 // fail. Writes resume when the free space reaches 3 W plus the pending batch.
@@ -26,6 +27,7 @@ internal sealed class DiskSpace
     private readonly long _writeBufferBytes;
     private readonly Func<long> _getFreeBytes;
     private long _freeBytes;
+    private long _compactionShortfallBytes;
     private volatile bool _isFull;
     private volatile bool _isExhausted;
 
@@ -63,7 +65,16 @@ internal sealed class DiskSpace
     /// </summary>
     public bool IsExhausted => _isExhausted;
 
+    /// <summary>Gets the number of bytes that can still be written before the disk counts as full.</summary>
+    public long HeadroomBytes => _isFull ? 0 : Math.Max(0, FreeBytes - FullThresholdBytes);
+
     private long LowThresholdBytes => 3 * _writeBufferBytes;
+
+    private long FullThresholdBytes => LowThresholdBytes + Interlocked.Read(ref _compactionShortfallBytes);
+
+    /// <summary>Keeps enough space free for a compaction of the given size.</summary>
+    public void ExpectCompaction(long bytes) =>
+        Interlocked.Exchange(ref _compactionShortfallBytes, Math.Max(0, bytes - _reserveBytes));
 
     /// <summary>
     /// Checks the free space. Deletes the reserve file if space is low, and recreates it when enough space is free again. This
@@ -75,13 +86,13 @@ internal sealed class DiskSpace
         lock (_lock)
         {
             var free = _getFreeBytes();
-            if (!_isFull && free < LowThresholdBytes + pendingBytes)
+            if (!_isFull && free < FullThresholdBytes + pendingBytes)
             {
                 _isFull = true;
                 File.Delete(_path);
                 free = _getFreeBytes();
             }
-            else if (_isFull && free >= _reserveBytes + 2 * LowThresholdBytes && TryCreateReserve())
+            else if (_isFull && free >= _reserveBytes + FullThresholdBytes + LowThresholdBytes && TryCreateReserve())
             {
                 _isFull = false;
                 free = _getFreeBytes();

@@ -203,6 +203,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
+    public long HeadroomBytes => _isFull ? 0 : Math.Max(0, LimitBytes - RecordBytes);
+
+    /// <inheritdoc/>
     public DiskSpaceStatus Poll()
     {
         // Allow 50% more during recovery. Writes in flight can take the other members beyond the limit, and this store must still

@@ -47,7 +47,8 @@ internal sealed class RocksDirectory : IDisposable
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
             Keys = new RocksKeyOrder(this, _db, options);
-            Blobs = new BlobCollector(this, _db, options.IdleFlushDelay);
+            Blobs = new BlobCollector(this, _db);
+            Compactor = new GarbageCompactor(this, _db, options);
             _syncMarker = RequireSyncMarker(syncMarker);
             Header = CheckHeader(options);
             ThrowIfTruncated();
@@ -118,6 +119,8 @@ internal sealed class RocksDirectory : IDisposable
 
     public BlobCollector Blobs { get; }
 
+    public GarbageCompactor Compactor { get; }
+
     /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
 
@@ -130,7 +133,7 @@ internal sealed class RocksDirectory : IDisposable
 
     public void Dispose()
     {
-        Blobs.Dispose();
+        Compactor.Dispose();
         _db.Dispose();
         _syncMarker.Dispose();
         _batch.Dispose();
@@ -152,7 +155,7 @@ internal sealed class RocksDirectory : IDisposable
                 changes.AddCreatedOrRemovedKeys(_trackedKeys);
         }
         _syncMarker.Write(++LastSyncedBatch);
-        Blobs.OnReplaced(changes.BlobGarbageBytes);
+        Compactor.OnSynced(changes);
         FlushIfMuchGarbage(size, changes.GarbageBytes);
     }
 
@@ -170,6 +173,20 @@ internal sealed class RocksDirectory : IDisposable
             GetNumericProperty("rocksdb.total-sst-files-size") + GetNumericProperty("rocksdb.total-blob-file-size"),
             GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
         );
+
+    /// <summary>
+    /// Returns an upper bound for the size of the next compaction of level 0, in bytes. RocksDB cannot split that compaction,
+    /// because the files of level 0 overlap.
+    /// </summary>
+    public long GetLevel0CompactionBytes()
+    {
+        // After two header lines, each line holds a level, its number of files and its size in MiB.
+        var levels = GetProperty("rocksdb.levelstats")!.Split('\n')[2..];
+        return GetBytes(0) is > 0 and var bytes ? bytes + GetBytes(GetNumericProperty("rocksdb.base-level")) : 0;
+
+        long GetBytes(long level) =>
+            long.Parse(levels[level].AsSpan(levels[level].LastIndexOf(' ')), CultureInfo.InvariantCulture) << 20;
+    }
 
     /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
     public void Flush()

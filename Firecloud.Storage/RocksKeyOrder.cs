@@ -30,14 +30,19 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
 
     private readonly HashSet<StoreSnapshot> _snapshots = [];
 
-    public bool HasSnapshots => _snapshots.Count > 0;
+    /// <summary>Gets the garbage that no snapshot retains, or null if there is no snapshot.</summary>
+    public GarbageTotals? ReplacedBeforeSnapshots => _snapshots.MinBy(snapshot => snapshot.Replaced.Bytes)?.Replaced;
 
     /// <summary>
     /// Takes a snapshot of the database, including the buffered changes that may not have been written to it yet.
     /// </summary>
     public IStoreSnapshot CreateSnapshot(RocksChanges syncing, RocksChanges pending)
     {
-        var snapshot = new StoreSnapshot(this, db.CreateSnapshot(), [.. RocksChanges.Combine(syncing, pending, _ => true)]);
+        var snapshot = new StoreSnapshot(this, db.CreateSnapshot(), [.. RocksChanges.Combine(syncing, pending, _ => true)])
+        {
+            Replaced = directory.Compactor.Replaced,
+            HeadroomBytes = directory.Space.HeadroomBytes,
+        };
         _snapshots.Add(snapshot);
         return snapshot;
     }
@@ -47,6 +52,20 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     {
         foreach (var snapshot in _snapshots)
             snapshot.Dispose();
+    }
+
+    /// <summary>Releases the snapshots that retain space which the writers will soon need.</summary>
+    public void ReleaseCostlySnapshots()
+    {
+        var headroomBytes = directory.Space.HeadroomBytes;
+        foreach (var snapshot in _snapshots)
+        {
+            // A snapshot retains only one version of a key that is replaced often, so the free space must have shrunk as well.
+            var replacedBytes = directory.Compactor.Replaced.Bytes - snapshot.Replaced.Bytes;
+            var mayRetainSpace = replacedBytes >= directory.Compactor.MinGarbageBytes && headroomBytes <= snapshot.HeadroomBytes / 2;
+            if (mayRetainSpace && DiskSpaceStatus.MustRelease(replacedBytes, headroomBytes))
+                snapshot.Dispose();
+        }
     }
 
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
@@ -179,6 +198,11 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         : IStoreSnapshot
     {
         private readonly ReadOptions _options = new ReadOptions().SetFillCache(false).SetSnapshot(snapshot);
+
+        // The store's garbage and headroom when the snapshot was taken.
+        public GarbageTotals Replaced { get; init; }
+
+        public long HeadroomBytes { get; init; }
 
         public bool IsDisposed => !keys._snapshots.Contains(this);
 

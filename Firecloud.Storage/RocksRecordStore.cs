@@ -155,6 +155,12 @@ internal sealed class RocksRecordStore : IOpenStore
     // The changes that may still be missing from the database because their sync is in progress.
     private RocksChanges Syncing => _syncTask.IsCompleted ? RocksChanges.None : _syncing;
 
+    /// <inheritdoc/>
+    public long HeadroomBytes => _directory.Space.HeadroomBytes;
+
+    /// <inheritdoc/>
+    public long BackgroundErrors => EnsureUsable(_directory).GetNumericProperty("rocksdb.background-errors");
+
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
     internal int TombstoneScans { get; private set; }
 
@@ -290,20 +296,26 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <remarks>
-    /// This method also flushes buffered deletes and controls the garbage collection of blob files, so that the disk space of
-    /// obsolete values is reclaimed.
+    /// This method also reclaims the disk space of obsolete values: it flushes buffered deletes, starts compactions, and discards
+    /// the snapshots that would fill the disk.
     /// </remarks>
     public DiskSpaceStatus Poll()
     {
-        EnsureUsable(_directory).Space.Refresh(0);
+        var space = EnsureUsable(_directory).Space;
+        space.ExpectCompaction(_directory.GetLevel0CompactionBytes());
+        space.Refresh(0);
+        _directory.Keys.ReleaseCostlySnapshots();
         Scrub?.Pace();
         // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. Keep reporting that
         // the disk is out of space until no flush is pending.
-        _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
+        _isExhausted = space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushIdleGarbage();
         if (!_isExhausted)
+        {
             _directory.Blobs.Poll();
+            _directory.Compactor.Poll();
+        }
         return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
     }
 

@@ -47,13 +47,18 @@ internal sealed record RocksStoreOptions
     internal long EffectiveWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
 
     /// <summary>
+    /// Gets the size limit of a compaction below level 0, in bytes. A compaction needs as much free space as it reads.
+    /// </summary>
+    internal long MaxCompactionBytes => 4 * WriteBufferBytes;
+
+    /// <summary>
     /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
     /// lets deletes continue for longer. The minimum is three times the write buffer size, which covers two buffers that await a
-    /// flush and the log of a third. The default is 128 MiB or the minimum, whichever is larger.
+    /// flush and the log of a third. The default is 128 MiB or <see cref="MaxCompactionBytes"/>, whichever is larger.
     /// </summary>
     public long ReserveBytes
     {
-        get => field == 0 ? Math.Max(128L << 20, 3 * WriteBufferBytes) : field;
+        get => field == 0 ? Math.Max(128L << 20, MaxCompactionBytes) : field;
         init;
     }
 
@@ -99,7 +104,7 @@ internal sealed record RocksStoreOptions
 
     /// <summary>
     /// Gets how long the store waits after a flush before it flushes buffered deletes, even if the write buffer is not full.
-    /// The same delay separates the compactions that <see cref="BlobCollector"/> starts.
+    /// The same delay separates the compactions that <see cref="GarbageCompactor"/> starts for large values.
     /// </summary>
     internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
 }

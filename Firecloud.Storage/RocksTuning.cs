@@ -26,6 +26,8 @@ internal static class RocksTuning
     // Small blob files let RocksDB reclaim space in small steps, which matters on a nearly full disk.
     public const int BlobFileBytes = 32 << 20;
 
+    private const ulong FilesPerCompaction = 8;
+
     // The version is pinned, because a RocksDB update could raise the default and thereby prevent a rollback.
     private const int TableFormatVersion = 7;
 
@@ -70,9 +72,13 @@ internal static class RocksTuning
             .SetCompression(Compression.Lz4)
             .SetWriteBufferSize((ulong)options.EffectiveWriteBufferBytes)
             .SetMaxWriteBufferNumber(2)
+            .SetTargetFileSizeBase((ulong)options.MaxCompactionBytes / FilesPerCompaction)
+            .SetMaxBytesForLevelBase((ulong)options.MaxCompactionBytes)
             .SetMaxOpenFiles(OpenFiles.StoreLimit)
             .SetMaxLogFileSize(1 << 20)
             .SetKeepLogFileNum(4);
+        // By default, one small file of deletes can overlap the whole last level, and a full disk has no space to merge them.
+        native.rocksdb_options_set_max_compaction_bytes(database.Handle, (ulong)options.MaxCompactionBytes);
         // Enable a Bloom filter for the write buffer (memtable). Most keys are not in the buffer, and without the filter,
         // searching for them takes a quarter of the read time.
         native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, MemtableBloomRatio);

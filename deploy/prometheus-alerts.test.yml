@@ -24,10 +24,14 @@ tests:
       - { series: 'firecloud_pages_postponed_seconds{instance="stuck"}', values: 0x20 3601x40 }
       - { series: 'firecloud_writes_throttled_total{instance="burst"}', values: 0x20 0+100x5 500x35 }
       - { series: 'firecloud_writes_throttled_total{instance="stuck"}', values: 0+100x60 }
+      - { series: 'firecloud_member_voting{instance="filling", firecloud_member="a:1"}', values: 1x20 0x3 1x35 }
+      - { series: 'firecloud_tombstones{instance="filling"}', values: 0+100x60 }
+      - { series: 'firecloud_store_free_bytes{instance="filling"}', values: 10000-100x30 }
     promql_expr_test:
       - expr: max by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 1h
         exp_samples:
+          - { labels: '{alertname="FirecloudAbsentMemberRetainsSpace", instance="filling"}', value: 1 }
           - { labels: '{alertname="FirecloudReplicaBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudExpirationBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudPurgingBehind", instance="stuck"}', value: 1 }

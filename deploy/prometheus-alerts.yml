@@ -116,6 +116,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk or in-memory store of {{ $labels.instance }} is predicted to be full within 24 hours."
+      - alert: FirecloudAbsentMemberRetainsSpace
+        expr: >
+          firecloud_member_voting == 0
+          and on (instance) deriv(firecloud_tombstones[5m]) > 0
+          and on (instance) predict_linear(firecloud_store_free_bytes[5m], 6 * 3600) < 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} will be full within six hours, and cannot purge without {{ $labels.firecloud_member }}."
+          description: "Start that member, or run 'firecloud member remove {{ $labels.firecloud_member }}'."
       # A large backlog is normal after an outage or a move, so these rules fire only if it does not shrink.
       - alert: FirecloudReplicaBehind
         expr: >

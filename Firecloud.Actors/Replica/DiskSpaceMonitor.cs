@@ -17,11 +17,14 @@ internal sealed class DiskSpaceMonitor(
 {
     private const int CheckIntervalMs = 200;
     private const int ChecksPerSizeUpdate = 10;
+    private const int ErrorLogIntervalMs = 60_000;
 
     private readonly NodeContext _node = node;
     private readonly IReadOnlyList<string> _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
     private long _lastCheckMs;
     private int _checkCount;
+    private long _backgroundErrors;
+    private long _nextErrorLogMs = long.MinValue;
     private (long SizeBytes, long PendingCompactionBytes) _size;
 
     public void OnTick(long nowMs)
@@ -45,7 +48,10 @@ internal sealed class DiskSpaceMonitor(
         var hasChanged = diskSpace.IsFull != replica.DiskSpace.IsFull;
         replica.DiskSpace = diskSpace;
         if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
+        {
             _size = store.GetSize();
+            CheckBackgroundErrors();
+        }
         var status = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
             storage.IsOnDisk ? storage.DataDirectory : null,
@@ -56,9 +62,11 @@ internal sealed class DiskSpaceMonitor(
         {
             SizeBytes = _size.SizeBytes,
             PendingCompactionBytes = _size.PendingCompactionBytes,
+            BackgroundErrors = _backgroundErrors,
             MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
         };
         _node.Counters.Store = status;
+        _node.Counters.HeadroomBytes = store.HeadroomBytes;
         if (!hasChanged)
             return;
         onChanged(new DiskSpaceChanged(status.Full));
@@ -71,5 +79,19 @@ internal sealed class DiskSpaceMonitor(
             );
         else
             log.Info("F212 {Store} is no longer full ({Usage}).", status.DescribeLocation(), status.DescribeUsage());
+    }
+
+    private void CheckBackgroundErrors()
+    {
+        var previous = _backgroundErrors;
+        _backgroundErrors = store.BackgroundErrors;
+        if (_backgroundErrors == previous || _lastCheckMs < _nextErrorLogMs)
+            return;
+        _nextErrorLogMs = _lastCheckMs + ErrorLogIntervalMs;
+        log.Warning(
+            "F222 A flush or a compaction has failed (failures: {Count}). The file LOG in {Directory} states the cause.",
+            _backgroundErrors,
+            _node.Settings.Storage.DataDirectory
+        );
     }
 }

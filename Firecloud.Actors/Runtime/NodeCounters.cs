@@ -141,6 +141,9 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of channel and pattern subscriptions that this node's clients hold.</summary>
     public long Subscriptions { get; internal set; }
 
+    /// <summary>Gets the number of bytes that can still be stored before the local store is full.</summary>
+    public long HeadroomBytes { get; internal set; } = long.MaxValue;
+
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }
 

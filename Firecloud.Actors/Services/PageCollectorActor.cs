@@ -5,6 +5,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
@@ -44,6 +45,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // The fixed cost of garbage-collecting one key, expressed as an equivalent number of page deletions.
     private const int PagesPerKey = 16;
 
+    private const int TypicalPageBytes = 4096;
+    private const int CancellationTimeoutMs = 5000;
+
     private readonly IActorRef _self = Context.Self;
     private readonly Flow _flow = new("(page collector)");
     private readonly Scan _frequentScan = new(minGarbage: 256, intervalMs: 1000);
@@ -53,6 +57,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private readonly Limiter _smallPhases = new(64);
     private readonly Limiter _largePhases = new(4);
     private readonly HashSet<Key> _running = [];
+    private readonly HashSet<int> _cancellingShards = [];
 
     // The keys whose last garbage collection deleted no pages. They are skipped until the next full scan.
     private readonly HashSet<Key> _deferred = [];
@@ -75,6 +80,22 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private bool _hasBackupEnded;
 
     public ITimerScheduler Timers { get; set; } = null!;
+
+    // True if all garbage must be collected now, even at a high cost. One full member does not stop the writers.
+    private bool IsShortOfSpace
+    {
+        get
+        {
+            var counters = node.Counters;
+            var pageBytes = Math.Max(TypicalPageBytes, (counters.Store?.SizeBytes ?? 0) / Math.Max(1, counters.Records));
+            var lacksSpace = !_full.IsEmpty && !_configuration.Votes.IsQuorum(_responsive - _full);
+            var headroomBytes =
+                lacksSpace ? 0
+                : _full.Contains(node.Self) ? long.MaxValue
+                : counters.HeadroomBytes;
+            return DiskSpaceStatus.MustRelease(counters.GarbagePages * pageBytes, headroomBytes);
+        }
+    }
 
     protected override void PreStart()
     {
@@ -113,6 +134,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         if (scan.IsRunning)
             return;
+        if (scan == _frequentScan && IsShortOfSpace)
+            Start(_fullScan);
         if (_backupShard is { } shard)
             CheckBackup(shard);
         if (node.Counters.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
@@ -207,9 +230,12 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         if (scan == _fullScan)
             _highestSeen[shard] = RecordVersion.Max(_highestSeen[shard], found.Modified);
         scan.RetainedPages += found.HasBackup ? found.ExcessPages : 0;
-        var isDue = found.IsWorthListing || (scan == _fullScan && found.Modified <= _idleUpTo[shard]);
+        var isIdle = scan == _fullScan && found.Modified <= _idleUpTo[shard];
+        var isDue = found.IsWorthListing || isIdle || IsShortOfSpace;
         if (!isDue || _deferred.Contains(found.Key))
             return;
+        if (found.HasBackup && IsShortOfSpace && node.Counters.GarbagePages >= _frequentScan.MinGarbage)
+            CancelBackups(shard);
         // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
         // roots, so live pages are temporarily counted as garbage.
         if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
@@ -223,6 +249,15 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         }
     }
 
+    // Deletes the shard's list of running backups, as if its lease had expired. The backups fail when they next renew it.
+    private void CancelBackups(int shard)
+    {
+        if (!_cancellingShards.Add(shard))
+            return;
+        var delete = new Phase([(TransactionKeys.ForBackupList(shard), Operation.Delete())], CancellationTimeoutMs);
+        Send(delete, priority: 0, () => _cancellingShards.Remove(shard));
+    }
+
     private void Advance(Job job)
     {
         if (!job.Phases.MoveNext())
@@ -230,7 +265,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         else if (job.Phases.Current == PageCollector.GracePeriod)
             Delay(job.Id, TimeSpan.FromMilliseconds(GracePeriodMs), () => Advance(job));
         else if (job.Phases.Current != PageCollector.Listing)
-            Send(job, job.Phases.Current);
+            Send(job.Phases.Current, job.Id, () => Advance(job));
         else
             Query(job.Id, job.Found.IsBulk, job.Collector.List, hasRead =>
             {
@@ -263,10 +298,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         _hasPostponedSinceFullScan = true;
     }
 
-    private void Send(Job job, Phase phase)
+    private void Send(Phase phase, long priority, Action completed)
     {
         var limiter = phase.Requests.Count > MaxSmallPhaseRequests ? _largePhases : _smallPhases;
-        limiter.Acquire(job.Id, () =>
+        limiter.Acquire(priority, () =>
         {
             List<PendingRequest> requests = [];
             phase.Start(requests.Add, _flow, () => Post(OnCompleted));
@@ -275,7 +310,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
         void OnCompleted()
         {
-            Advance(job);
+            completed();
             limiter.Release();
         }
     }

@@ -122,6 +122,9 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
                 var latest = await GetAsync(key).ConfigureAwait(false);
                 if (latest is not { IsRoot: true })
                     return (latest, null);
+                // A registration that the nodes have canceled explains a missing page, and makes the renewal throw.
+                if (registration is not null && attempt > 1)
+                    await registration.RenewAsync(stop).ConfigureAwait(false);
                 if (latest.Version == root.Version || attempt == MaxSnapshotAttempts)
                     throw CreateError(root, isCorrupt: latest.Version == root.Version || registration is not null);
                 root = latest;

@@ -152,7 +152,7 @@ internal static class ClusterChecks
             yield return new Finding(
                 node.Node,
                 $"{fullStore.DescribeLocation()} is full ({fullStore.DescribeUsage()}), so the node cannot store new values.",
-                fullStore.DescribeRemedy()
+                DescribeSpaceRemedy(status)
             );
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
             yield return new Finding(
@@ -244,7 +244,13 @@ internal static class ClusterChecks
             yield return new Finding(
                 node.Node,
                 $"{store.DescribeLocation()} is nearly full ({store.DescribeUsage()}).",
-                store.DescribeRemedy()
+                DescribeSpaceRemedy(status)
+            );
+        if (status.Store is { BackgroundErrors: > 0 and var errors })
+            yield return new Finding(
+                node.Node,
+                $"Flushes or compactions have failed since the node started (failures: {errors}).",
+                "Check the free space and the health of the disk. The file LOG in the data directory states the cause."
             );
         if (status.Store?.MovedAsideDirectories is { Count: > 0 } movedAside)
             yield return new Finding(
@@ -252,6 +258,13 @@ internal static class ClusterChecks
                 $"Corrupt data was moved aside to {string.Join(", ", movedAside)}.",
                 "Check the health of the disk (for example with smartctl), and then delete the corrupt data."
             );
+    }
+
+    private static string DescribeSpaceRemedy(NodeStatus status)
+    {
+        var unreachable = status.Members.Where(member => member is { Reachable: false, Votes: > 0 });
+        var remedies = unreachable.Select(member => StoreStatus.DescribePurgeRemedy(member.Address));
+        return string.Join(' ', remedies.Append(status.Store!.DescribeRemedy()));
     }
 
     private static IEnumerable<Finding> FindBacklogs(NodeProbeResult node) =>

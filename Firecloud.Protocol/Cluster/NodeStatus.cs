@@ -104,6 +104,9 @@ internal sealed record StoreStatus(
     /// </summary>
     public long PendingCompactionBytes { get; init; }
 
+    /// <summary>Gets the number of flushes and compactions that have failed since the store was opened.</summary>
+    public long BackgroundErrors { get; init; }
+
     /// <summary>Gets the size at which an in-memory store is full, or null for a store on disk.</summary>
     public long? MemoryLimitBytes { get; init; }
 
@@ -119,10 +122,14 @@ internal sealed record StoreStatus(
         : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
         : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
 
+    /// <summary>Returns the action that an operator should take if an unreachable member keeps space from being freed.</summary>
+    public static string DescribePurgeRemedy(string member) =>
+        $"Deleted keys occupy space until {member} returns. Start it, or run 'firecloud member remove {member}'.";
+
     /// <summary>Returns the action that an operator should take if the store is short of space.</summary>
     public string DescribeRemedy() =>
         MemoryLimitBytes is null
-            ? "Free up disk space or move the data directory to a larger disk."
+            ? "Delete keys, free up disk space, or move the data directory to a larger disk."
             : "Delete keys, or give the process more memory and raise firecloud.storage.memory-limit if it is set.";
 }
 

@@ -452,7 +452,7 @@ internal sealed class Proposer
     // Configuration changes are allowed on full disks, because they are needed to replace a full member or to move shards away.
     private static bool RequiresDiskSpace(Request request) =>
         TransactionKeys.IsSlot(request.Key.Span)
-            ? CommitRecord.StoresValues(request.Operation.Value)
+            ? !request.Operation.FreesSpace && CommitRecord.StoresValues(request.Operation.Value)
             : request.Operation.RequiresDiskSpace && !IsWritableOnFullDisk(request.Key);
 
     private static bool IsWritableOnFullDisk(Key key) =>

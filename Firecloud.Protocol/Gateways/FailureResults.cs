@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Gateways;
@@ -99,8 +100,10 @@ internal static class FailureResults
             }
             : null;
 
-    public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
+    public static OperationResult DiskFull(PendingRequest pending, int votes, CellRoute route)
     {
+        var requiredVotes = route.Configuration.Votes.Quorum;
+        var unreachable = route.Configuration.Votes.AllMembers - route.Reachable;
         var message =
             $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
             + (
@@ -108,6 +111,7 @@ internal static class FailureResults
                     ? "The key is moving to these members and cannot be read yet. "
                     : "Gets and deletes still work. "
             )
+            + string.Concat(unreachable.Select(i => StoreStatus.DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
             + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }

@@ -218,7 +218,7 @@ internal sealed class Gateway
                 OnNoQuorum(pending, from, reply.VotesReachable);
                 break;
             case ReplyStatus.DiskFull:
-                Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, route.Configuration.Votes.Quorum));
+                Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, route));
                 break;
             case ReplyStatus.Invalid:
                 Finish(

@@ -16,6 +16,14 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
     public static DiskSpaceStatus NoDisk { get; } = new(false, false, -1);
 
     /// <summary>
+    /// Returns true if garbage must be released, even if a backup needs it. The margin leaves time to reclaim the space before
+    /// the store is full.
+    /// </summary>
+    /// <param name="garbageBytes">The size of the garbage.</param>
+    /// <param name="headroomBytes">The number of bytes that can still be stored before the store is full.</param>
+    public static bool MustRelease(long garbageBytes, long headroomBytes) => garbageBytes / 4 > headroomBytes;
+
+    /// <summary>
     /// Filters a request while the disk is nearly full. Values are dropped if the members with free space form a quorum.
     /// Otherwise they are kept, because shard owners then refuse new values and only rewrite existing ones. If the disk is
     /// completely full, everything except reads is dropped.

@@ -16,6 +16,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     // sum must stay below LeaderGraceMs, after which shard owners may abort the other, prepared parts.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
 
+    private bool _freesSpace;
+
     private TransactionRules Rules => context.Rules.Transactions;
 
     /// <summary>
@@ -37,8 +39,22 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             _ => OperationResult.Applied,
         };
 
-    private static (Key, Operation) CreateSlotWrite(TransactionPart part, CommitRecord record) =>
-        (part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, record.Encode()));
+    private (Key, Operation) CreateSlotWrite(TransactionPart part, CommitRecord record) =>
+        (part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, record.Encode()) with { FreesSpace = _freesSpace });
+
+    // Moving an element between two lists counts too, because reliable queues remove their jobs that way.
+    private bool FreesSpace()
+    {
+        var totalBytes = 0L;
+        var hasShrunk = false;
+        foreach (var key in transaction.Keys)
+        {
+            var bytes = key.HasChanges ? key.Changes.GrowthBytes : 0;
+            totalBytes += bytes;
+            hasShrunk |= bytes < 0;
+        }
+        return hasShrunk && totalBytes <= 0;
+    }
 
     public IEnumerable<Phase> Commit()
     {
@@ -48,9 +64,10 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             transaction.Result = OperationResult.Applied;
             yield break;
         }
+        _freesSpace = FreesSpace();
         if (writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor)))
         {
-            foreach (var phase in new PageWriter(transaction, context).Run())
+            foreach (var phase in new PageWriter(transaction, context, _freesSpace).Run())
                 yield return phase;
         }
         if (!transaction.TryContinueAttempt())

@@ -6,7 +6,8 @@ namespace Firecloud.Protocol.Transactions;
 /// <summary>Encodes the roots of the B-trees that a transaction attempt has changed, and stores their new pages.</summary>
 /// <param name="transaction">The transaction, which holds the locks of the keys and receives the failures.</param>
 /// <param name="context">The state that the client's transactions share.</param>
-internal sealed class PageWriter(Transaction transaction, TransactionContext context)
+/// <param name="freesSpace">The value of <see cref="Operation.FreesSpace"/> for the pages.</param>
+internal sealed class PageWriter(Transaction transaction, TransactionContext context, bool freesSpace)
 {
     // A conservative estimate of the write throughput for B-tree pages.
     private const long BytesPerMs = 16 << 10;
@@ -38,7 +39,7 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
                 round.Add(_pages.Dequeue());
                 bytes += round[^1].Value.Length;
             }
-            var requests = round.ConvertAll(page => (page.Address.ToKey(), Operation.Put(page.Value)));
+            var requests = round.ConvertAll(page => (page.Address.ToKey(), Operation.Put(page.Value) with { FreesSpace = freesSpace }));
             var puts = new Phase(requests, transaction.RemainingUntilCommitMs) { IsUrgent = true };
             yield return puts;
             foreach (var (page, result) in round.Zip(puts.Results))

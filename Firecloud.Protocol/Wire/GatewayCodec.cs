@@ -25,7 +25,8 @@ internal static class GatewayCodec
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
     private const byte RequiresString = 32;
-    private const byte HasInitialExpiry = 64;
+    private const byte HasInitialExpiry = 64; // Only in an increment.
+    private const byte FreesSpace = 64; // Only in a put, an update or a compare-and-set of a version.
     private const byte IsForLostCell = 128;
 
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
@@ -215,6 +216,7 @@ internal static class GatewayCodec
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
                 | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
+                | (operation.FreesSpace ? FreesSpace : 0)
                 | (operation.IsRestore ? IsForLostCell : 0)
             )
         );
@@ -292,6 +294,7 @@ internal static class GatewayCodec
             ReturnsExpiry = (flags & ReturnsExpiry) != 0,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0,
             IsLease = (flags & IsLease) != 0,
+            FreesSpace = (flags & FreesSpace) != 0,
         };
         validationError = update.Validate(operation) ?? operation.ExpiryValidationError;
         return operation;
@@ -351,6 +354,7 @@ internal static class GatewayCodec
             Kind = kind,
             ReturnsOld = (flags & ReturnsOld) != 0 && kind is OperationKind.Put or OperationKind.Delete,
             IsBulk = (flags & IsBulk) != 0 && kind is OperationKind.Put or OperationKind.Delete,
+            FreesSpace = (flags & FreesSpace) != 0 && kind is OperationKind.Put or OperationKind.CompareVersionAndSet,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,

@@ -87,6 +87,12 @@ internal sealed class NodeMetrics : IDisposable
             s => s.Store?.PendingCompactionBytes ?? 0
         );
         AddGauge(
+            "firecloud.store.background_errors",
+            "{error}",
+            "The number of flushes and compactions that have failed since the store was opened.",
+            s => s.Store?.BackgroundErrors ?? 0
+        );
+        AddGauge(
             "firecloud.recovering",
             "{node}",
             "1 if this node is recovering its state from the other members, otherwise 0.",

@@ -163,6 +163,7 @@ public sealed class RocksSpaceTests : IDisposable
             (liveMiB + garbageMiB) << 20,
             garbageMiB << 20,
             freeMiB << 20,
+            headroomBytes: freeMiB << 20,
             isCollecting
         );
         Assert.Equal(expectedFiles, (int)(cutoff * files));

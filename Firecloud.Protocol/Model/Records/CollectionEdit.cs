@@ -95,6 +95,15 @@ internal static class CollectionEdit
             ? CollectionQuery.Decode(edit.Value.AsSpan(HeaderBytes))
             : null;
 
+    /// <summary>Returns true if an operation only removes elements from a hash, a set or a sorted set.</summary>
+    public static bool IsRemoval(Operation operation) =>
+        operation.Update?.Change switch
+        {
+            UpdateChange.HashRemove => true,
+            UpdateChange.EditCollection => operation.Value is [_, not (byte)EditAction.Add, ..],
+            _ => false,
+        };
+
     /// <summary>Returns the elements that are listed in an edit's operand, encoded as hash fields.</summary>
     public static ReadOnlySpan<byte> GetFields(Operation edit) =>
         edit.Value.AsSpan(edit.Update!.Change == UpdateChange.EditCollection ? HeaderBytes : 0);

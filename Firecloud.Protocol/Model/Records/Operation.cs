@@ -128,6 +128,12 @@ internal record Operation
     /// </summary>
     public bool IsBulk { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the write belongs to a change that does not enlarge the data, such as a pop from a list.
+    /// Such a write is allowed while the storage is full.
+    /// </summary>
+    public bool FreesSpace { get; init; }
+
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
     public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore;
 
@@ -164,7 +170,7 @@ internal record Operation
 
     /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
     /// <remarks>The result is false for transaction steps, because disk space is checked when the transaction commits.</remarks>
-    public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null;
+    public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null && !FreesSpace && !CollectionEdit.IsRemoval(this);
 
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;

@@ -46,6 +46,11 @@ internal sealed class KeyTransaction
     /// <summary>Gets a value indicating whether the key is absent both before and after the operations.</summary>
     public bool StaysAbsent => _initial.Value is null && _record.Value is null;
 
+    /// <summary>Gets the number of bytes by which the value or the collection grows, which is negative if it shrinks.</summary>
+    public long GrowthBytes =>
+        (ChangedTree?.Bytes ?? TreeRoot.GetDataBytes(_record.ValueKind, _record.Value))
+        - TreeRoot.GetDataBytes(_initial.ValueKind, _initial.Value);
+
     /// <summary>
     /// Gets the conditional update that commits the transaction, or null if the key's state stays the same. If the condition
     /// fails, the update returns the key's current state, from which the caller can retry the transaction.
@@ -69,6 +74,7 @@ internal sealed class KeyTransaction
                 ExpiresAt = update.Expiry == ExpiryRule.At ? _expiryOperation.ExpiresAt : 0,
                 ExpiresFromNow = update.Expiry == ExpiryRule.At && _expiryOperation.ExpiresFromNow,
                 ReturnsExpiry = true,
+                FreesSpace = GrowthBytes < 0,
             };
         }
     }

@@ -53,6 +53,19 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             ? Math.Max(0, BinaryPrimitives.ReadInt64LittleEndian(value[sizeof(long)..]))
             : 0;
 
+    /// <summary>Returns the <see cref="Bytes"/> of a valid root, or the length of any other value.</summary>
+    public static long GetDataBytes(ValueKind kind, byte[]? value)
+    {
+        try
+        {
+            return ValueKinds.IsTree(kind) && value is [_, ..] ? Decode(kind, value).Bytes : value?.Length ?? 0;
+        }
+        catch (MalformedBytesException)
+        {
+            return value!.Length;
+        }
+    }
+
     /// <summary>Decodes a B+-tree root. Its inline nodes share the given array instead of copying it.</summary>
     /// <exception cref="MalformedBytesException">The value is not a valid root of the given kind.</exception>
     public static TreeRoot Decode(ValueKind kind, byte[] value)

@@ -300,7 +300,7 @@ all = [];
                 "if (Workspace.NeedsLock) [|yield break;|]",
                 """
                 var unlocked = new Transaction(context, [key], timeoutMs, 1);
-                foreach (var puts in new PageWriter(unlocked, context).Run()) yield return puts;
+                foreach (var puts in new PageWriter(unlocked, context, false).Run()) yield return puts;
                 if (unlocked.HasFailed) yield break;
                 """
             )
