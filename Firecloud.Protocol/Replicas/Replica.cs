@@ -162,7 +162,7 @@ internal sealed class Replica
         // docs/internals/protocol.md.
         if (!CanVote)
             return;
-        Pacer.OnClientRequest();
+        Pacer.OnClientRequests(request.Items.Count);
         if (DiskSpace.IsFull)
         {
             var othersWithSpace = _view.Usable.Without(_self) - _view.DiskFull;
@@ -339,7 +339,7 @@ internal sealed class Replica
         if (!CanVote)
             return;
         if (request.Reader == PageReader.Client)
-            Pacer.OnClientRequest();
+            Pacer.OnClientRequests(1);
         var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
         if (request.Reader is PageReader.Replica or PageReader.Reconfigurator)
         {

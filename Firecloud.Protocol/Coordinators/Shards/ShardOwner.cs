@@ -199,6 +199,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             accept.IsDone = true;
             if (accept.PendingOperation is { } pendingOperation)
             {
+                context.BulkWrites.OnWritten(pendingOperation.Request.Operation, context.NowMs - accept.StartedMs);
                 var reply = Replies.ForWrite(pendingOperation.Request, accept);
                 context.Outbox.Reply(
                     pendingOperation.Origin,

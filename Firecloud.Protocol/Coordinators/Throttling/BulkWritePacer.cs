@@ -4,33 +4,35 @@ using Firecloud.Protocol.Replicas;
 namespace Firecloud.Protocol.Coordinators.Throttling;
 
 /// <summary>
-/// Delays the writes of a restore, an import or a prefix deletion while clients are active. A replica's <see cref="Pacer"/>
+/// Delays the writes of a restore, an import or a prefix deletion while they delay clients. A replica's <see cref="Pacer"/>
 /// cannot delay them, because they share their Accept messages with the writes of clients.
 /// </summary>
 internal sealed class BulkWritePacer
 {
     // The delay is about ten times as long as the smallest batch of bulk writes takes. Bulk writes therefore run about 10% of the
-    // time, which is the same share that other bulk work gets.
-    private const int DelayUnderLoadMs = 10;
-    private const int WindowMs = 1000;
+    // time, which is the minimum share of other bulk work.
+    private const int DelayMs = 10;
+    private const long MicrosPerMs = 1000;
 
-    private long _windowEndMs = long.MinValue;
-    private long _loadedUntilMs = long.MinValue;
-    private int _requests;
+    private readonly ClientDelay _clients = new();
+    private long _fastestWriteMs = long.MaxValue;
+    private long _stepMs = 1;
 
     public void OnRequest(Operation operation, long nowMs)
     {
-        if (nowMs >= _windowEndMs)
-        {
-            _windowEndMs = nowMs + WindowMs;
-            _requests = 0;
-        }
-        if (operation.IsBulk)
-            return;
-        _requests++;
-        if (_requests == Pacer.FullLoadRequestsPerSecond)
-            _loadedUntilMs = _windowEndMs + WindowMs;
+        if (!operation.IsBulk)
+            _clients.OnRequests(1, nowMs * MicrosPerMs);
     }
 
-    public int GetDelayMs(Operation operation, long nowMs) => operation.IsBulk && nowMs < _loadedUntilMs ? DelayUnderLoadMs : 0;
+    /// <summary>Measures a write that has reached a quorum.</summary>
+    public void OnWritten(Operation operation, long durationMs)
+    {
+        _fastestWriteMs = Math.Min(_fastestWriteMs, durationMs);
+        // The fastest write took only the round trip and the sync. Any further time was spent waiting for the rest of the batch.
+        if (operation.IsBulk)
+            _stepMs = 1 + durationMs - _fastestWriteMs;
+    }
+
+    public int GetDelayMs(Operation operation, long nowMs) =>
+        operation.IsBulk && _clients.GetShare(_stepMs * MicrosPerMs, nowMs * MicrosPerMs) < 1 ? DelayMs : 0;
 }

@@ -19,20 +19,21 @@ public class PacerTests
     [Fact]
     public void Bulk_work_is_not_limited_without_clients() => Assert.Equal(1, MeasureShare(requestsPerSecond: 0));
 
-    [Fact]
-    public void Occasional_requests_hardly_slow_down_bulk_work() => Assert.InRange(MeasureShare(requestsPerSecond: 1), 0.85, 1);
+    [Theory, InlineData(200, 5000, 1), InlineData(2000, 1000, 1), InlineData(2000, 10_000, 0.2)]
+    public void Bulk_work_is_limited_by_the_delay_that_it_causes(int requestsPerSecond, int stepMicros, double share) =>
+        Assert.Equal(share, MeasureShare(requestsPerSecond, stepMicros), tolerance: 0.03);
 
     [Theory]
     [InlineData(1000)]
     [InlineData(50_000)]
-    public void Bulk_work_gets_a_fixed_share_of_the_time_under_load(int stepMicros) =>
-        Assert.Equal(Pacer.ShareUnderLoad, MeasureShare(requestsPerSecond: 5000, stepMicros), tolerance: 0.02);
+    public void Bulk_work_gets_a_minimum_share_of_the_time_under_any_load(int stepMicros) =>
+        Assert.Equal(ClientDelay.MinShare, MeasureShare(requestsPerSecond: 100_000, stepMicros), tolerance: 0.02);
 
     [Fact]
     public void Idle_period_is_not_followed_by_a_burst()
     {
         _nowMicros += 3_600_000_000;
-        Assert.InRange(MeasureShare(requestsPerSecond: 5000, seconds: 1), 0.05, 0.15);
+        Assert.InRange(MeasureShare(requestsPerSecond: 1_000_000, seconds: 1), 0.05, 0.15);
     }
 
     [Fact]
@@ -50,8 +51,8 @@ public class PacerTests
         var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)) { NowMicros = () => _nowMicros += 10_000 };
         var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
         replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
-        for (var i = 0; i < Pacer.FullLoadRequestsPerSecond; i++)
-            replica.OnRequest(new ReplicaRequest(0, 1, 7, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
+        var read = new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null);
+        replica.OnRequest(new ReplicaRequest(0, 1, 7, [.. Enumerable.Repeat(read, 1000)]));
 
         Assert.Equal([1ul], Request(1, PageReader.BulkClient));
         Assert.Empty(Request(2, PageReader.BulkClient));
@@ -87,7 +88,7 @@ public class PacerTests
         while (_nowMicros - start < seconds * 1_000_000L)
         {
             for (; requests < (_nowMicros - start) * requestsPerSecond / 1_000_000; requests++)
-                _pacer.OnClientRequest();
+                _pacer.OnClientRequests(1);
             if (_pacer.DelayMicros > 0)
             {
                 _nowMicros += TickMicros;
