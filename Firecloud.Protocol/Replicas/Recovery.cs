@@ -30,7 +30,6 @@ internal sealed class Recovery : IBulkTask
     // time, because a timeout would also expire during a local process pause.
     private const int MaxRequestsWithoutResponse = 5;
 
-    private readonly Configuration _configuration;
     private readonly int _self;
     private readonly Random _random;
     private readonly IRecordStore _store;
@@ -47,6 +46,7 @@ internal sealed class Recovery : IBulkTask
 
     // For each member, the requests sent to it since it last asked for state itself, or null if it has never asked.
     private readonly int?[] _requestsSinceRecovering;
+    private Configuration _configuration;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private StreamJoin _join;
     private MemberSet _pageSenders; // The members that have sent pages of records during this recovery.
@@ -145,6 +145,26 @@ internal sealed class Recovery : IBulkTask
         // A silent member is asked even if it has registered the incarnation. The response shows that it is still alive.
         SendRequests(member => nowMs - _lastMessageMs[member] >= RetryIntervalMs);
         Advance();
+    }
+
+    /// <summary>Continues in a new epoch if the copied records remain sufficient, and returns false otherwise.</summary>
+    /// <remarks>
+    /// The copied records include every write that the lost store helped to choose, because their senders had already stopped
+    /// counting its votes. They are insufficient if the quorums change, if the cell has lost state, or if a shard has arrived.
+    /// </remarks>
+    public bool TryContinueInEpoch(Configuration next)
+    {
+        var hasSameQuorums = next.Members.SequenceEqual(_configuration.Members) && next.Votes.HasSameVotes(_configuration.Votes);
+        var hasSkippedEpochs = next.Epoch - _configuration.Epoch >= Epochs.ForcedRecoveryJump / 2;
+        var mayHaveLostState = IsForced || hasSkippedEpochs || next.Placement.IsSuspended || _configuration.Placement.IsSuspended;
+        if (!hasSameQuorums || mayHaveLostState || Enumerable.Range(0, next.Shards).Any(HasArrived))
+            return false;
+        _configuration = next;
+        Stream.SkippedShards = next.GetShardsNotStored();
+        Stream.ContinueInEpoch(next);
+        return true;
+
+        bool HasArrived(int shard) => next.Placement.GetArrivalEpoch(shard) > _configuration.Placement.GetArrivalEpoch(shard);
     }
 
     /// <summary>Records that another member has asked for state, which shows that it is recovering too.</summary>

@@ -443,8 +443,8 @@ internal sealed class Replica
         CollectOutput();
     }
 
-    // An epoch change discards all work of the previous epoch, including unsent responses, anti-entropy and recovery progress.
-    // Only the notifications for the hosting actor are kept.
+    // An epoch change discards the work of the previous epoch, including unsent responses and anti-entropy. The notifications for
+    // the hosting actor are kept.
     private void InstallConfiguration(ConfigurationRecord record)
     {
         Invariant.That(record.Configuration.Epoch >= Epoch);
@@ -461,7 +461,7 @@ internal sealed class Replica
             foreach (var notification in notifications)
                 _afterSync.Add(ReplicaReceiver.Host, _self, notification);
             _view = _view with { Reachable = [], Voting = [] };
-            if (Recovery is { IsForced: var isForced })
+            if (Recovery is { IsForced: var isForced } && !Recovery.TryContinueInEpoch(_configuration))
             {
                 StartRecovery();
                 if (isForced)

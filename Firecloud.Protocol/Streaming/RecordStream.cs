@@ -50,6 +50,7 @@ internal sealed class RecordStream(
     private const double MaxEstimatedProgress = 0.99;
 
     private readonly Queue<Round> _rounds = new(); // The rounds that have received their first page, oldest first.
+    private Configuration? _epochConfiguration; // The current configuration, if the epoch has changed since the start.
     private RangeRound? _leadRead; // The request for the next round's first page, which sets that round's key interval.
     private KeyInterval? _unread = KeyInterval.All; // The key interval that no round has covered yet.
     private MemberSet _members;
@@ -64,8 +65,8 @@ internal sealed class RecordStream(
     private bool _isReverse;
     private (long AtMs, (KeyTotals, long) Totals)? _lastTurn;
 
-    /// <summary>Gets the shards whose records are omitted.</summary>
-    public ShardSet SkippedShards { get; init; }
+    /// <summary>Gets or sets the shards whose records later rounds omit.</summary>
+    public ShardSet SkippedShards { get; set; }
 
     /// <summary>
     /// Gets the predicate that decides whether the responding members complete a round. The default requires a quorum.
@@ -110,6 +111,16 @@ internal sealed class RecordStream(
         _nowMs = nowMs;
         _members = members & configuration.Votes.AllMembers;
         SendRequests();
+    }
+
+    /// <summary>Repeats the unconsumed rounds in a later epoch, which must have the same members and votes.</summary>
+    public void ContinueInEpoch(Configuration next)
+    {
+        _epochConfiguration = next;
+        _unread = _rounds.TryPeek(out var oldest) ? oldest.Unread : _unread;
+        _rounds.Clear();
+        _leadRead = null;
+        Requests.Clear();
     }
 
     public void OnPage(RangePage page)
@@ -261,7 +272,7 @@ internal sealed class RecordStream(
     }
 
     private RangeRound CreateRound(RangePageRequest request) =>
-        new(request, configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };
+        new(request, _epochConfiguration ?? configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };
 
     // A retry keeps the nonce, because a slow member's page could otherwise always arrive too late.
     private void CheckTimeout(RangeRound round)
