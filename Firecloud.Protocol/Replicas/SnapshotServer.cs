@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Replicas;
 
 /// <summary>Keeps the snapshots of one replica and serves them to backups. See docs/internals/backups.md.</summary>
 /// <param name="store">The replica's record store.</param>
-/// <param name="maxPageBytes">The approximate maximum size of a response, in bytes.</param>
+/// <param name="maxPageBytes">The approximate maximum size of the records that one step reads, in bytes.</param>
 internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBulkTask
 {
     /// <summary>The longest time for which one request can pause a replica, in milliseconds.</summary>
@@ -19,12 +19,16 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
 
     private readonly Dictionary<ulong, (IStoreSnapshot Records, long ExpiresAtMs)> _snapshots = [];
     private readonly HashSet<ulong> _pauses = [];
-    private readonly List<(SnapshotRequest Request, Action<SnapshotResponse> Respond)> _reads = [];
+    private readonly List<PendingRead> _reads = [];
 
     /// <summary>Gets a value indicating whether the replica must hold back its output.</summary>
     public bool IsPaused => _pauses.Count > 0;
 
     public bool HasWork => _reads.Count > 0;
+
+    // A response carries several pages, so that the round trip does not limit a backup. The transport drops a message that is
+    // more than 2 MiB larger than the largest record.
+    private int MaxResponseBytes => Math.Min(5 * maxPageBytes, 3 << 19);
 
     /// <summary>Executes a request, or queues it if it is a read.</summary>
     /// <param name="request">The request.</param>
@@ -54,7 +58,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
                 break;
             case SnapshotStep.Read when exists:
                 _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has abandoned any earlier read.
-                _reads.Add((request, respond));
+                _reads.Add(new PendingRead(request, respond));
                 break;
             case SnapshotStep.Release when exists:
                 Discard(request.Id);
@@ -66,32 +70,25 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
         }
     }
 
+    /// <summary>Reads one page for the backup whose turn it is, and responds when enough pages have been read.</summary>
     public void Step()
     {
-        var (request, respond) = _reads[0];
+        var read = _reads[0];
         _reads.RemoveAt(0);
-        var snapshot = _snapshots[request.Id].Records;
+        var snapshot = _snapshots[read.Request.Id].Records;
         if (snapshot.IsDisposed)
         {
-            respond(new(IsDone: false));
+            read.Respond(new(IsDone: false));
             return;
         }
-        var records = new List<KeyedRecord>();
-        var count = 0;
-        var bytes = 0L;
-        Key? last = null;
-        foreach (var (key, stored) in snapshot.GetRange(request.Interval, RangePageServer.MaxEntries))
+        var last = ReadPage(snapshot, read);
+        if (last is { } key && read.Bytes < MaxResponseBytes && read.Unread.After(key.Span, isReverse: false) is { } unread)
         {
-            if (stored.Record.Exists)
-                records.Add(new KeyedRecord(key, stored));
-            bytes += key.Length + stored.Record.SizeInBytes;
-            count++;
-            if (count < RangePageServer.MaxEntries && bytes < maxPageBytes)
-                continue;
-            last = key;
-            break;
+            read.Unread = unread;
+            _reads.Add(read);
+            return;
         }
-        respond(new(IsDone: true) { Records = records, Last = last });
+        read.Respond(new(IsDone: true) { Records = read.Records, Last = last });
     }
 
     /// <summary>Discards the snapshots that were not resumed or renewed in time.</summary>
@@ -111,11 +108,41 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             Discard(id);
     }
 
+    // Returns the last key of the page, or null if the page ends the interval.
+    private Key? ReadPage(IStoreSnapshot snapshot, PendingRead read)
+    {
+        var count = 0;
+        var endBytes = Math.Min(read.Bytes + maxPageBytes, MaxResponseBytes);
+        foreach (var (key, stored) in snapshot.GetRange(read.Unread, RangePageServer.MaxEntries))
+        {
+            if (stored.Record.Exists)
+                read.Records.Add(new KeyedRecord(key, stored));
+            read.Bytes += Batching.SizeOf(key, stored.Record);
+            count++;
+            if (count == RangePageServer.MaxEntries || read.Bytes >= endBytes)
+                return key;
+        }
+        return null;
+    }
+
     private void Discard(ulong id)
     {
         _snapshots.Remove(id, out var snapshot);
         snapshot.Records.Dispose();
         _pauses.Remove(id);
         _reads.RemoveAll(read => read.Request.Id == id);
+    }
+
+    private sealed class PendingRead(SnapshotRequest request, Action<SnapshotResponse> respond)
+    {
+        public SnapshotRequest Request => request;
+
+        public Action<SnapshotResponse> Respond => respond;
+
+        public KeyInterval Unread { get; set; } = request.Interval;
+
+        public List<KeyedRecord> Records { get; } = [];
+
+        public int Bytes { get; set; }
     }
 }

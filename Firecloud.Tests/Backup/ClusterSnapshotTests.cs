@@ -102,7 +102,7 @@ public sealed class ClusterSnapshotTests
             server.OnTick(nowMs += msPerRound);
             var state = new SnapshotResponse(IsDone: true) { Configuration = OneNode };
             server.Handle(round.Request, state, nowMs, response => round.Responses = [response]);
-            if (server.HasWork)
+            while (server.HasWork)
                 server.Step();
             if (round.Request.Step == SnapshotStep.Resume)
                 onResumed?.Invoke();
