@@ -242,6 +242,19 @@ internal sealed class RocksDirectory : IDisposable
         }
     }
 
+    /// <summary>Loads a record into the block cache. Any thread may call this method.</summary>
+    public void Prefetch(Key key)
+    {
+        try
+        {
+            _db.HasKey(RocksLayout.RecordKey(key.Span));
+        }
+        catch (RocksDbException)
+        {
+            // The read that follows reports the error.
+        }
+    }
+
     /// <summary>
     /// Enumerates the entries whose keys start with a prefix, in key order, optionally between two given keys.
     /// </summary>

@@ -6,8 +6,10 @@
 // records.
 //
 // A failed sync makes the store permanently unusable, because RocksDB may or may not have kept the batch.
+using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -43,6 +45,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly RecordCache _cache;
     private readonly EmptyIntervals _emptyIntervals;
     private readonly SyncThread _syncThread;
+    private readonly RecordPrefetcher _prefetcher;
     private Task _syncTask = Task.CompletedTask;
     private volatile Exception? _failure;
     private volatile bool _isExhausted;
@@ -82,6 +85,7 @@ internal sealed class RocksRecordStore : IOpenStore
                 );
             _crashVector = Load();
             _syncThread = new SyncThread();
+            _prefetcher = new RecordPrefetcher(_directory.Prefetch);
         }
         catch
         {
@@ -184,7 +188,9 @@ internal sealed class RocksRecordStore : IOpenStore
             return stored;
         if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
             return entry.Stored;
+        var startedAt = Stopwatch.GetTimestamp();
         stored = _directory.Read(RocksLayout.RecordKey(key.Span), _members, _shards, RecordCodec.Read);
+        _prefetcher.OnRead(Stopwatch.GetElapsedTime(startedAt));
         if (stored.Record is null)
             stored = StoredRecord.None;
         RecordsRead++;
@@ -197,6 +203,15 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
     public RecordMetadata GetMetadata(int shard, Key key) =>
         EnsureUsable(_cache).TryGetMetadata(key, out var metadata) ? metadata : RecordMetadata.From(key, Get(shard, key));
+
+    /// <inheritdoc/>
+    public void Prefetch(IReadOnlyList<ReplicaItem> items)
+    {
+        if (!EnsureUsable(_prefetcher).IsWorthwhile)
+            return;
+        var keys = items.Where(item => item.Operation != ReplicaOperation.Confirm).Select(item => item.Key);
+        _prefetcher.Run([.. keys.Where(key => !_cache.TryGetMetadata(key, out _))]);
+    }
 
     /// <inheritdoc/>
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
@@ -391,6 +406,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _disposed = true;
         Scrub?.Dispose();
         _syncThread.Dispose();
+        _prefetcher.Dispose();
         _directory.Keys.ReleaseSnapshots();
         _directory.Dispose();
     }

@@ -62,7 +62,7 @@ internal sealed class StorageSettings
             Member = self,
             Votes = configuration.Votes.ToArray(),
             Shards = configuration.Shards,
-            BlockCacheBytes = reader.ReadMemoryLimit("storage.block-cache", 64 * MiB),
+            BlockCacheBytes = reader.ReadMemoryLimit("storage.block-cache", TiB),
             WriteBufferBytes = writeBufferBytes,
             ReserveBytes = reserveBytes,
             CompactionBytesPerSecond = ReadRate(reader, "advanced.storage.compaction-rate"),

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Replicas;
@@ -49,6 +50,9 @@ internal interface IRecordStore
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>
     RecordMetadata GetMetadata(int shard, Key key);
+
+    /// <summary>Announces a batch of operations, so that the store can read their records in parallel.</summary>
+    void Prefetch(IReadOnlyList<ReplicaItem> items) { }
 
     /// <summary>Replaces the record of a key, or purges a tombstone that every member has accepted.</summary>
     /// <param name="shard">The shard that contains the key.</param>

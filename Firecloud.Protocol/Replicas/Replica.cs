@@ -168,6 +168,7 @@ internal sealed class Replica
             var othersWithSpace = _view.Usable.Without(_self) - _view.DiskFull;
             request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(othersWithSpace));
         }
+        _store.Prefetch(request.Items);
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
