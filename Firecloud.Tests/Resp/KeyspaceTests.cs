@@ -29,7 +29,7 @@ public sealed class KeyspaceTests
     }
 
     [Fact]
-    public async Task DBSIZE_excludes_a_key_whose_delete_one_replica_has_missed()
+    public async Task DBSIZE_uses_the_highest_count_instead_of_listing_the_keys_if_the_replicas_disagree()
     {
         const string NoRepair = "firecloud.advanced.anti-entropy-interval = 1 h";
         await using var cluster = await InProcessCluster.StartWithRespAsync("", NoRepair, [1, 1]);
@@ -42,6 +42,8 @@ public sealed class KeyspaceTests
         cluster.System(1).ActorSelection("/user/firecloud/replica").Tell(new ReplicaRequest(1, Epochs.First, 1, [delete]));
         await cluster.UntilAsync(1, status => status.Counters["tombstones"] > 0);
 
+        Assert.Equal(":2", await client.ExecuteAsync("DBSIZE"));
+        Assert.Equal("nil", await client.ExecuteAsync("GET", "deleted"));
         Assert.Equal(":1", await client.ExecuteAsync("DBSIZE"));
     }
 

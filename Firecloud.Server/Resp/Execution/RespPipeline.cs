@@ -113,6 +113,8 @@ internal sealed class RespPipeline : Pipeline
                 command.Abort = FailureResults.Cancelled;
                 return;
             }
+            if (command is ScriptInvocation { IsReadOnly: true } && Client.Account.ReadsStopped.IsCancellationRequested)
+                throw new ScriptStoppedException("The script was stopped, because the client closed its side of the connection.");
             var responseBytes = await command.EvaluateAsync(workspace, this);
             if (Admit(command, responseBytes, responseBytes) && workspace.Violation is null)
                 Retain(command, responseBytes, Math.Max(0, workspace.WrittenBytes - writtenBefore));

@@ -78,13 +78,11 @@ internal static class ServerCommands
                 + "usually does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys "
                 + "with those prefixes.",
             Atomicity =
-                "The count includes every write that completed before the command. An expired key can count until it is "
-                + "removed, about one second later. As with KEYS, a key that is created, renamed or deleted during the command "
-                + "may or may not count under each of its names.",
+                "The count is exact if the replicas of a quorum agree within about 250 ms. It is approximate while writes never "
+                + "pause or a member catches up. An expired key can count until it is removed, about one second later.",
             Differences =
-                "The command is not allowed inside a transaction. It reads all keys while shards move between cells, or if the "
-                + "replicas of a quorum do not agree within about 250 ms, for example under heavy writes. For monitoring, use "
-                + "the estimate of INFO keyspace.",
+                "The command is not allowed inside a transaction. It reads all keys while shards move between cells, because the "
+                + "counters then include some keys twice. INFO keyspace never reads the keys.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -107,7 +105,7 @@ internal static class ServerCommands
             ranges.User.Prefixes.Count > 0
                 ? null
                 : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
-        var count = totals is { IsCurrent: true, HasDuplicates: false }
+        var count = totals is { HasDuplicates: false }
             ? totals.Keys
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
         return writer => writer.Integer(count);
