@@ -33,7 +33,11 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     /// </summary>
     private const int IdleHeartbeatIntervalMs = 1000;
 
+    // A starting node waits 3 s for another cell. It counts ticks, because a slow start would use up a timeout.
+    private const int MaxTicksAwaitingOtherCells = 3000 / HeartbeatIntervalMs;
+
     private NodeContext _node;
+    private long _ticks;
 
     // The ID to give the cluster if this node bootstraps it.
     private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
@@ -73,6 +77,13 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private long NowMs => _node.Time.MonotonicMs();
 
+    // Only the other cells know whether this cell has been restored without the local store.
+    private bool AwaitsOtherCells =>
+        _ticks <= MaxTicksAwaitingOtherCells
+        && _node.Configuration.Placement is { Status: PlacementStatus.Active } placement
+        && placement.OtherCells.Any()
+        && !_node.OtherCells.HasHeardFromOtherCell;
+
     protected override void PreStart()
     {
         Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
@@ -88,6 +99,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         switch (message)
         {
             case Tick:
+                _ticks++;
                 AssessHealth();
                 SendHeartbeatsIfDue();
                 ResetUnresponsiveSessions();
@@ -139,6 +151,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 break;
         }
+        if (!AwaitsOtherCells)
+            _bootstrap.StopAwaitingOtherCells();
         Publish();
     }
 
@@ -204,7 +218,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Configuration.Votes,
             _newClusterId,
             store.SyncedBatch,
-            store.CrashVector
+            store.CrashVector,
+            AwaitsOtherCells
         )
         {
             DeclaredClusterId = _node.DeclaredClusterId,

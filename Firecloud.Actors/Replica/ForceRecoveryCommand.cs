@@ -1,3 +1,4 @@
+using Akka.Actor;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
@@ -5,9 +6,26 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Actors.Replica;
 
 /// <summary>Executes the admin command that lets a recovery continue without the missing members.</summary>
-internal static class ForceRecoveryCommand
+/// <param name="replica">The local replica.</param>
+internal sealed class ForceRecoveryCommand(Firecloud.Protocol.Replicas.Replica replica)
 {
-    public static AdminReply Execute(Firecloud.Protocol.Replicas.Replica replica, NodeContext node, bool hasStoreFailed)
+    private readonly Queue<(IActorRef Sender, long ReceivedMs)> _waiting = new();
+
+    public void Add(IActorRef sender, long nowMs) => _waiting.Enqueue((sender, nowMs));
+
+    /// <summary>Executes each command after every member has either responded since its arrival or timed out.</summary>
+    public void RespondIfReady(NodeContext node, bool hasStoreFailed)
+    {
+        while (_waiting.TryPeek(out var command))
+        {
+            if (!hasStoreFailed && replica.Recovery?.HasProbedAllMembersAfter(command.ReceivedMs) == false)
+                return;
+            _waiting.Dequeue();
+            command.Sender.Tell(Execute(node, hasStoreFailed));
+        }
+    }
+
+    private AdminReply Execute(NodeContext node, bool hasStoreFailed)
     {
         if (hasStoreFailed)
             return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
@@ -30,11 +48,13 @@ internal static class ForceRecoveryCommand
                     + "repeat the command. Nothing was changed."
             );
         }
+        var missing = string.Join(", ", recovery.MissingMembers.Select(node.GetMemberAddress));
         replica.ForceRecovery();
         return new AdminReply(
             true,
-            "Recovery continues without the missing members. Data that only they stored may be lost, including recent "
-                + $"membership changes. The members are now {MemberChange.FormatMembers(node.Configuration)}."
+            $"Recovery continues without the missing members: {(missing.Length > 0 ? missing : "none")}. Keep them stopped "
+                + "until their data directories are empty. Data that only they or the recovering members stored may be lost, "
+                + $"including recent membership changes. The members are now {MemberChange.FormatMembers(node.Configuration)}."
         );
     }
 }

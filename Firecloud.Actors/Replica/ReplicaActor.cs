@@ -58,6 +58,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private readonly ReplicaReporter _reporter;
     private readonly DiskSpaceMonitor _diskSpace;
     private readonly TransferAuthorizer _transfers;
+    private readonly ForceRecoveryCommand _forceRecovery;
     private readonly RemoteActors _masters = new(
         Context.System,
         Context.System.Name,
@@ -95,6 +96,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _reporter = new ReplicaReporter(_replica, _store, node.Counters, log);
         _diskSpace = new DiskSpaceMonitor(_replica, _store, node, log, change => _parent.Tell(change, Self));
         _transfers = new TransferAuthorizer(_replica, Context.System, () => _node);
+        _forceRecovery = new ForceRecoveryCommand(_replica);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -169,7 +171,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 _replica.OnConfigurationCommitted(update.Record);
                 break;
             case AdminRequest { Command: AdminCommand.ForceRecovery }:
-                Sender.Tell(ForceRecoveryCommand.Execute(_replica, _node, _hasFailed));
+                _forceRecovery.Add(Sender, NowMs);
+                _forceRecovery.RespondIfReady(_node, _hasFailed);
                 break;
             case ScrubFailed scrubFailure:
                 OnScrubFailed(scrubFailure);
@@ -328,10 +331,14 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             InitialStoreIds = membership.InitialStoreIds,
             Demoted = membership.Demoted,
         };
+        CheckIfSuperseded();
         _replica.SetView(view, NowMs);
         // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
         _ticker.IsBusy = true;
     }
+
+    private void CheckIfSuperseded() =>
+        _replica.IsSuperseded = _node.Configuration.Placement.IsSupersededBy(_node.OtherCells.Placement.Map);
 
     // A stale store, such as one restored from a snapshot, has lost Paxos promises. Treat it as corrupt, so that the replica
     // recovers from the other members.
@@ -358,7 +365,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         ProbeIdleDisk(now);
         _replica.IsSyncStalled = _node.Syncs.IsStalled;
         var wallMs = _node.ClusterTime.EarliestMs;
+        CheckIfSuperseded();
         _replica.OnTick(now, wallMs);
+        _forceRecovery.RespondIfReady(_node, _hasFailed);
         _reporter.OnTick(wallMs);
         if (_reporter.TakeRecoveryProgress(_node) is { } progress)
             _parent.Tell(progress, Self);

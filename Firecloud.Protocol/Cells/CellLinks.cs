@@ -27,6 +27,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     private long _nowMs;
     private long _nextHeartbeatMs;
     private int _rounds;
+    private bool _hasHeardFromOtherCell;
 
     /// <summary>Gets the outgoing messages. The hosting actor sends them and clears the list.</summary>
     public List<(Member To, object Message)> Outbox { get; } = [];
@@ -78,6 +79,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         return new CellView(placement, others.ToDictionary(link => link.Cell, link => link.GetResponsive()))
         {
             Faults = others.ToDictionary(link => link.Cell, link => link.Fault),
+            HasHeardFromOtherCell = _hasHeardFromOtherCell,
         };
     }
 
@@ -269,8 +271,13 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     {
         link.OnHeartbeatResponse(member, isVerified && reply.From == member, reply.Ready, fault);
         UpdateRoute(link);
-        if (IsOfCluster(reply) && (link != Home || IsOfOtherCell(reply)))
-            Merge(reply.Placement!.Map);
+        if (!IsOfCluster(reply) || (link == Home && !IsOfOtherCell(reply)))
+            return;
+        Merge(reply.Placement!.Map);
+        if (_hasHeardFromOtherCell || !isVerified)
+            return;
+        _hasHeardFromOtherCell = true;
+        Changed?.Invoke();
     }
 
     private void Merge(ClusterMap map)

@@ -40,6 +40,7 @@ internal sealed class ClusterBootstrap
     private MemberSet _voting;
     private MemberSet _mismatchedMembers;
     private MemberSet _diskFullMembers;
+    private bool _awaitsOtherCells;
     private string? _progress;
     private string? _failure;
 
@@ -63,6 +64,7 @@ internal sealed class ClusterBootstrap
     /// <param name="getCrashVector">
     /// A function that returns the latest known incarnation number of each member. See <see cref="IRecordStore.CrashVector"/>.
     /// </param>
+    /// <param name="awaitsOtherCells">True if the node must not vote before <see cref="StopAwaitingOtherCells"/>.</param>
     public ClusterBootstrap(
         int self,
         StoreIdentity identity,
@@ -71,9 +73,11 @@ internal sealed class ClusterBootstrap
         Votes votes,
         ulong newClusterId,
         Func<ulong> getSyncedBatch,
-        Func<CrashVector> getCrashVector
+        Func<CrashVector> getCrashVector,
+        bool awaitsOtherCells = false
     )
     {
+        _awaitsOtherCells = awaitsOtherCells;
         _self = self;
         _storeId = identity.Id;
         _replacesLostStore = identity.ReplacesLostStore;
@@ -198,6 +202,13 @@ internal sealed class ClusterBootstrap
         TryStartVoting();
     }
 
+    /// <summary>Continues the startup after another cell has sent its map, or after the attempt to get one has failed.</summary>
+    public void StopAwaitingOtherCells()
+    {
+        _awaitsOtherCells = false;
+        TryStartVoting();
+    }
+
     /// <summary>Stops the node from voting because its store has failed.</summary>
     /// <param name="reason">A human-readable description of the failure.</param>
     public void OnStoreFailed(string reason)
@@ -302,6 +313,8 @@ internal sealed class ClusterBootstrap
                     + _progress
             ),
             NodeState.Joining => "The store is saving the identity of the newly bootstrapped cluster.",
+            NodeState.VerifyingStore when _awaitsOtherCells =>
+                "This node is asking the other cells whether its cell has been restored without it.",
             NodeState.VerifyingStore => DescribeMismatches(getMemberName) ?? DescribeStoreVerification(getMemberName),
             _ => DescribeMismatches(getMemberName) ?? (State == NodeState.Voting ? null : DescribeBootstrapWait(getMemberName)),
         };
@@ -387,7 +400,7 @@ internal sealed class ClusterBootstrap
 
     private void TryStartVoting()
     {
-        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded.With(_self)))
+        if (State == NodeState.VerifyingStore && !_awaitsOtherCells && _votes.IsQuorum(_responded.With(_self)))
             State = NodeState.Voting;
     }
 

@@ -17,9 +17,7 @@ internal static class MapChange
     {
         var previous = record.Configuration.Placement;
         var placement = previous with { Map = map };
-        // If the new map lists a higher incarnation of this cell, the cell has continued without its local members, so their data
-        // is outdated.
-        if (previous.Status == PlacementStatus.Active && placement.Incarnation > previous.Incarnation)
+        if (previous.IsSupersededBy(map))
             placement = placement with { Status = PlacementStatus.Outdated };
         return Apply(record, placement, rules);
     }

@@ -42,6 +42,7 @@ internal sealed class Recovery : IBulkTask
     // For each member, the incarnation number that it had when it agreed to send its state, or null if it has not agreed.
     private readonly long?[] _sourceIncarnations;
     private readonly long[] _lastMessageMs; // For each member, the time of the last request or response.
+    private readonly long?[] _lastResponseMs;
     private readonly int[] _requestsWithoutResponse;
 
     // For each member, the requests sent to it since it last asked for state itself, or null if it has never asked.
@@ -83,6 +84,7 @@ internal sealed class Recovery : IBulkTask
         _incarnationResponses = new CrashVector?[members];
         _sourceIncarnations = new long?[members];
         _lastMessageMs = new long[members];
+        _lastResponseMs = new long?[members];
         _requestsWithoutResponse = new int[members];
         _requestsSinceRecovering = new int?[members];
         _knownCrashVector = new CrashVector(members);
@@ -123,6 +125,9 @@ internal sealed class Recovery : IBulkTask
             ? []
             : _configuration.Votes.AllMembers - _watermarkSenders - RecoveringMembers;
 
+    /// <summary>Gets the members that neither respond nor recover, whose data a forced recovery would give up.</summary>
+    public MemberSet MissingMembers => _configuration.Votes.AllMembers - RespondingMembers - RecoveringMembers;
+
     private MemberSet RecoveringMembers =>
         OtherMembersWhere(i => _requestsSinceRecovering[i] <= MaxRequestsWithoutResponse).With(_self);
 
@@ -135,6 +140,9 @@ internal sealed class Recovery : IBulkTask
         _nowMs = nowMs;
         SendRequests(_ => true);
     }
+
+    /// <summary>Returns true if every member that counts as responding has responded after the given time.</summary>
+    public bool HasProbedAllMembersAfter(long timeMs) => RespondingMembers.All(member => _lastResponseMs[member] > timeMs);
 
     /// <summary>Retries the requests that have timed out.</summary>
     public void OnTick(long nowMs)
@@ -303,6 +311,7 @@ internal sealed class Recovery : IBulkTask
     private void ObserveCrashVector(int from, CrashVector crashVector)
     {
         _lastMessageMs[from] = _nowMs;
+        _lastResponseMs[from] = _nowMs;
         _requestsWithoutResponse[from] = 0;
         _knownCrashVector = _knownCrashVector.Merge(crashVector);
         var mustRestart = false;

@@ -95,6 +95,12 @@ internal sealed class Replica
     public bool IsSyncStalled { get; set; }
 
     /// <summary>
+    /// Gets or sets a value indicating whether the cell has been restored without this store. The replica then serves only the
+    /// configuration record, through which the members suspend the cell.
+    /// </summary>
+    public bool IsSuperseded { get; set; }
+
+    /// <summary>
     /// Gets a value indicating whether the replica may vote. This requires that the node is in the voting state, is still a
     /// member, and has a complete store that was created for this member.
     /// </summary>
@@ -163,6 +169,8 @@ internal sealed class Replica
         if (!CanVote)
             return;
         Pacer.OnClientRequests(request.Items.Count);
+        if (IsSuperseded)
+            request = request with { Items = [.. request.Items.Where(IsNeededForSuspension)] };
         if (DiskSpace.IsFull)
         {
             var othersWithSpace = _view.Usable.Without(_self) - _view.DiskFull;
@@ -175,6 +183,10 @@ internal sealed class Replica
         if (!IsSyncStalled)
             ExecuteAndRespond(afterSync, _afterSync);
     }
+
+    // A Confirm names no key, and serves a read only together with a record that the owner has loaded before.
+    private static bool IsNeededForSuspension(ReplicaItem item) =>
+        item.Operation == ReplicaOperation.Confirm || item.Key == ConfigurationRecord.Key;
 
     private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
     {
@@ -326,7 +338,7 @@ internal sealed class Replica
     {
         // A demoted replica stays out of new snapshots, because all replicas pause until the slowest one has responded.
         var isAvoided = request.Step == SnapshotStep.Probe && _view.Demoted.Contains(_self);
-        var state = new SnapshotResponse(CanVote && !isAvoided && !_configuration.Placement.IsSuspended)
+        var state = new SnapshotResponse(CanVote && !isAvoided && !IsSuperseded && !_configuration.Placement.IsSuspended)
         {
             Configuration = _configuration,
             WallMs = wallMs,
@@ -337,7 +349,7 @@ internal sealed class Replica
 
     private void ServeRangePage(RangePageRequest request)
     {
-        if (!CanVote)
+        if (!CanVote || (IsSuperseded && request.Reader is PageReader.Client or PageReader.BulkClient))
             return;
         if (request.Reader == PageReader.Client)
             Pacer.OnClientRequests(1);

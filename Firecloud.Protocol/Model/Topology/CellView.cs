@@ -14,4 +14,7 @@ internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IR
     /// entry is null for a healthy cell.
     /// </summary>
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
+
+    /// <summary>Gets a value indicating whether the map includes the map of another cell.</summary>
+    public bool HasHeardFromOtherCell { get; init; }
 }
