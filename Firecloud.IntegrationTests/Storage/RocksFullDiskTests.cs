@@ -1,6 +1,7 @@
-// Tests the RocksDB store on a disk that another program fills. Deletes must keep working while the disk is full. When space is
+// Tests the RocksDB store on a disk that fills up. Deletes must keep working while the disk is full. When space is
 // freed, the store must resume normal operation without a restart.
 using System.Diagnostics;
+using System.Security.Cryptography;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -65,7 +66,7 @@ public sealed class RocksFullDiskTests : IDisposable
         store.Poll();
         Assert.True(store.IsExhausted);
         store.Flush();
-        await WaitUntilAsync(() => store.GetProperty("rocksdb.background-errors") != "0");
+        await WaitUntilAsync(() => store.BackgroundErrors > 0);
         store.Poll();
         Assert.True(store.IsExhausted);
         _disk.FillAllBut(-1);
@@ -81,6 +82,63 @@ public sealed class RocksFullDiskTests : IDisposable
         await PutAsync(store, 100, LargeValue);
         store.Dispose();
         Assert.Equal(100, Open().Count);
+    }
+
+    [ConditionalTheory(Needs.Mount), InlineData(1000), InlineData(20_000)]
+    public async Task Store_that_has_filled_its_disk_has_space_again_after_a_third_of_its_keys_are_deleted(int valueBytes)
+    {
+        var store = OpenWithSmallReserve();
+        var keys = 0;
+        while (!store.Poll().IsFull)
+        {
+            var first = keys;
+            keys += (256 << 10) / valueBytes;
+            await WriteAsync(store, Enumerable.Range(first, keys - first), valueBytes);
+        }
+
+        foreach (var batch in Enumerable.Range(0, keys).Where(key => key % 3 == 0).Chunk(500))
+        {
+            await WaitUntilAsync(() => !store.Poll().IsExhausted);
+            await WriteAsync(store, batch, valueBytes: 0);
+        }
+
+        await WaitUntilAsync(() => !store.Poll().IsFull);
+        Assert.Equal((keys * 2 / 3, 0), (store.Totals.Keys, store.BackgroundErrors));
+    }
+
+    [ConditionalFact(Needs.Mount)]
+    public async Task Store_discards_a_snapshot_before_it_fills_the_disk()
+    {
+        const int Keys = 30_000;
+        var store = OpenWithSmallReserve();
+        foreach (var batch in Enumerable.Range(0, Keys).Chunk(200))
+            await WriteAsync(store, batch, valueBytes: 1000);
+        await WaitUntilAsync(() => store.GetSize().PendingCompactionBytes == 0 && !store.Poll().IsFull);
+        using var snapshot = store.CreateSnapshot();
+
+        var overwritten = 0;
+        for (; !snapshot.IsDisposed; overwritten += 200)
+        {
+            await WriteAsync(store, Enumerable.Range(overwritten, 200), valueBytes: 1000);
+            await WaitUntilAsync(() => store.GetProperty("rocksdb.num-running-compactions") == "0");
+            Assert.False(store.Poll().IsFull && !snapshot.IsDisposed);
+        }
+
+        Assert.InRange(overwritten, Keys / 10, Keys);
+    }
+
+    private RocksRecordStore OpenWithSmallReserve() =>
+        _fixture.Open(_fixture.Options with { DataDirectory = _disk.DataDirectory, ReserveBytes = 4 << 20 });
+
+    // Writes values that do not compress, or tombstones if the size is 0. The keys are scattered, as in a real store.
+    private async Task WriteAsync(RocksRecordStore store, IEnumerable<int> keys, int valueBytes)
+    {
+        foreach (var key in keys)
+        {
+            var value = valueBytes == 0 ? null : Convert.ToBase64String(RandomNumberGenerator.GetBytes(valueBytes * 3 / 4));
+            StoreFixture.Put(store, StoreFixture.KeyOf(key * 1_327_217_885), StoreFixture.Value(++_sequence, value));
+        }
+        await store.SyncAsync();
     }
 
     private static async Task WaitUntilAsync(Func<bool> condition)

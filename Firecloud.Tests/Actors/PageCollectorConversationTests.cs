@@ -71,6 +71,22 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         AssertOnlyTreeRemains();
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public void Collector_deletes_all_garbage_at_once_and_cancels_backups_when_space_is_short(bool hasBackup)
+    {
+        AddGarbage(Key, 300);
+        if (hasBackup)
+            Write(Backups, [1]);
+        Run(seconds: 5);
+        Assert.Equal(0, _requests);
+
+        _counters.HeadroomBytes = 100_000;
+        Run(seconds: 6);
+
+        AssertOnlyTreeRemains();
+        Assert.Null(Store.Get(0, Backups).Record.Value);
+    }
+
     [Theory, InlineData(400, false), InlineData(PageCollector.MaxListedPages + 1, true)]
     public void Collector_deletes_many_garbage_pages_without_delay_and_reports_when_it_falls_behind(int pages, bool isBehind)
     {

@@ -120,6 +120,29 @@ public sealed class CellLossTests
         Assert.Null(await ReadAsync(cluster, 1, "key"));
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Cell_that_starts_from_its_discarded_disks_serves_no_outdated_value()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], TestCells.FastMoves, onDisk: true, spares: 7);
+        var key = (await GrowAsync(cluster))[0];
+        await UntilAsync(() => cluster.PutAsync(0, key, "outdated"), IsDone);
+        var store = cluster.GetDataDirectory(0);
+        await cluster.CrashAsync(0);
+        Directory.Move(store, $"{store}-old");
+        cluster.StartNode(0);
+        await UntilRefusedAsync(cluster, 0, key, "Cell 0 has lost its data");
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.AcceptLoss));
+        foreach (var node in TestCells.GetNodes(1))
+            await cluster.UntilAsync(node, _ => cluster.Node(node).Configuration.Placement.Map.FindCell(0)!.Incarnation > 1);
+        await cluster.CrashAsync(0);
+        cluster.Wipe(0);
+        Directory.Move($"{store}-old", store);
+
+        cluster.StartNode(0);
+
+        await UntilRefusedAsync(cluster, 0, key, "Cell 0 has started with outdated stores");
+    }
+
     [Fact]
     public async Task Heartbeats_deliver_a_configuration_revision_that_a_member_has_missed()
     {

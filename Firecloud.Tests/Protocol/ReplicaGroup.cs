@@ -83,6 +83,14 @@ internal sealed class ReplicaGroup
         _replicas[member].SetView(new ReplicaView(state, reachable, reachable, []) { ClusterId = 1 }, _nowMs);
     }
 
+    /// <summary>Installs a configuration at all members.</summary>
+    public void Install(Configuration next)
+    {
+        foreach (var replica in _replicas)
+            replica.OnConfigurationCommitted(new ConfigurationRecord(next));
+        RunUntil(() => Observed.Epoch == next.Epoch);
+    }
+
     public Recovery StartRecovery()
     {
         Stores[3].Identity = new StoreIdentity(2);

@@ -132,6 +132,25 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
+    public async Task Server_stops_read_only_scripts_but_not_writes_when_the_client_disconnects()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 60 s", [1]);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+        var server = cluster.Resp(0);
+        var connection = Assert.Single(server.Clients);
+        using (await OccupyAsync(server.Work))
+        {
+            await client.SendAsync("LCS a b\r\nEVAL_RO return 0\r\nEVAL return 0\r\n"u8.ToArray());
+            client.Socket.Shutdown(SocketShutdown.Send);
+            await UntilAsync(() => connection.Account.ReadsStopped.IsCancellationRequested);
+        }
+        await client.ReadAsync();
+        Assert.Contains("The script was stopped", await client.ReadAsync(), StringComparison.Ordinal);
+        Assert.Equal("nil", await client.ReadAsync());
+    }
+
+    [Fact]
     public async Task Server_rejects_oversized_names_and_patterns()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);

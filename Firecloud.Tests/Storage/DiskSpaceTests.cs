@@ -96,5 +96,22 @@ public sealed class DiskSpaceTests : IDisposable
         Assert.False(HasReserve);
     }
 
+    [Fact]
+    public void DiskSpace_keeps_enough_space_for_a_compaction_that_is_larger_than_the_reserve()
+    {
+        var space = Open();
+        space.ExpectCompaction(ReserveBytes + 10 * WriteBufferBytes);
+        Assert.Equal(FreeBytes - 13 * WriteBufferBytes, space.HeadroomBytes);
+
+        _freeBytesWithoutReserve = ReserveBytes + 13 * WriteBufferBytes - 1;
+        space.Refresh(0);
+        space.Refresh(0);
+        Assert.Equal((true, 0), (space.IsFull, space.HeadroomBytes));
+
+        space.ExpectCompaction(0);
+        space.Refresh(0);
+        Assert.False(space.IsFull);
+    }
+
     private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, () => FreeBytes);
 }

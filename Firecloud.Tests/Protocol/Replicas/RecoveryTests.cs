@@ -350,6 +350,48 @@ public class RecoveryTests
         Assert.Empty(recovery.DiscardedMembers);
     }
 
+    [Fact]
+    public void Recovery_knows_the_missing_members_only_after_its_requests_have_timed_out()
+    {
+        var recovery = StartWithoutQuorumOfSources();
+        _group.RunFor(1000);
+        Assert.False(recovery.HasProbedAllMembersAfter(0));
+        _group.RunFor(2000);
+        Assert.Equal((true, MemberSet.Of(1)), (recovery.HasProbedAllMembersAfter(0), recovery.MissingMembers));
+
+        _group.Unresponsive = [0, 1, 2];
+        _group.RunFor(500);
+        Assert.False(recovery.HasProbedAllMembersAfter(3100));
+    }
+
+    [Fact]
+    public void Recovery_keeps_its_progress_in_a_new_epoch_with_the_same_members_and_shards()
+    {
+        var recovery = StartAndCopyHalf();
+
+        _group.Install(new ConfigurationRecord(Make.Configuration()).WithEpoch(2).Configuration);
+
+        Finish(recovery);
+        Assert.Equal(KeyCount, recovery.RecordsCopied);
+    }
+
+    [Theory, InlineData("votes"), InlineData("store"), InlineData("jump"), InlineData("suspension"), InlineData("arrival")]
+    public void Recovery_restarts_in_a_new_epoch_if_the_copied_records_may_be_insufficient(string change)
+    {
+        var next = new ConfigurationRecord(Make.Configuration()).WithEpoch(2);
+        var placement = next.Configuration.Placement;
+        next = change switch
+        {
+            "votes" => new ConfigurationRecord(Make.Configuration(1, 1, 2, 1, 1)).WithEpoch(2),
+            "store" => next.WithNewStores([1]),
+            "jump" => next.WithEpoch(1 + Epochs.ForcedRecoveryJump),
+            "suspension" => next.WithPlacement(placement with { Status = PlacementStatus.Merging }),
+            _ => next.WithPlacement(placement with { Map = placement.Map with { Shards = [new ShardLocation(0, 2)] } }),
+        };
+
+        Assert.False(StartAndCopyHalf().TryContinueInEpoch(next.Configuration));
+    }
+
     private Recovery StartWithoutQuorumOfSources()
     {
         (_group.Unresponsive, _group.Recovering) = ([0, 1], [0]);

@@ -1,0 +1,54 @@
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+/// <summary>Tests which commands a cluster accepts while its storage is full.</summary>
+public sealed class FullStorageTests
+{
+    private const string Settings = "firecloud.storage.memory-limit = 1 MiB";
+
+    [Fact]
+    public async Task Full_cluster_accepts_the_commands_that_shrink_a_collection_and_refuses_the_others()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
+        await using var client = await cluster.ConnectAsync();
+        string[] names = [.. Enumerable.Range(0, 2000).Select(i => $"{i:D20}")];
+        await client.ExecuteAsync(["RPUSH", "list", .. names]);
+        await client.ExecuteAsync(["SADD", "large", .. names]);
+        await client.ExecuteAsync("SADD", "small", "a", "b", "c", "d");
+        await client.ExecuteAsync("HSET", "hash", "a", "1", "b", "2");
+        await FillAsync(cluster);
+
+        const string Removals =
+            "LPOP list;LREM list 1 00000000000000001000;LTRIM list 0 1500;BRPOP list 1;RPOPLPUSH list taken;SPOP large;"
+            + "SREM large 00000000000000000007;SPOP small;HDEL hash a;EVAL redis.call('SPOP',KEYS[1]) 1 small";
+        foreach (var command in Removals.Split(';'))
+            Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
+        foreach (var command in "RPUSH list x;LSET list 0 00000000000000000000x;SADD large x;SADD small x;HSET hash c 3".Split(';'))
+            Assert.Matches("^-DISKFULL ", await client.ExecuteAsync(command.Split(' ')));
+        var mixed = await client.PipelineAsync(["LPOP", "list"], ["RPUSH", "list", new string('x', 100)]);
+        Assert.Equal([false, true], mixed.Select(reply => reply.StartsWith("-DISKFULL", StringComparison.Ordinal)));
+        Assert.Equal(":1498", await client.ExecuteAsync("LLEN", "list"));
+    }
+
+    [Fact]
+    public async Task Refusal_names_an_absent_member_and_the_command_that_frees_the_space()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1, 1, 1]);
+        await using var client = await cluster.ConnectAsync();
+        await cluster.CrashAsync(2);
+        await cluster.UntilUnreachableAsync(2);
+        await FillAsync(cluster);
+
+        var refusal = await client.ExecuteAsync("SET", "k", "v");
+
+        Assert.Contains($"'firecloud member remove {cluster.GetEndpoint(2)}'", refusal, StringComparison.Ordinal);
+    }
+
+    private static async Task FillAsync(InProcessCluster cluster)
+    {
+        await cluster.PutAsync(0, "filler", new string('v', 1 << 20));
+        await cluster.UntilAsync(0, status => status.Members.All(member => member.Full || !member.Reachable));
+    }
+}
