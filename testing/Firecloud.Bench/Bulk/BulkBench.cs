@@ -32,7 +32,14 @@ internal static class BulkBench
         );
         var rows = new List<Row>();
 
-        AddSpeed(Define<BulkStore>("recovery", "empty member", store => store.RecoverAsync()), min: 3, minOfEtcd: 1);
+        var idle = Define<BulkStore>("recovery", "empty member", store => store.RecoverAsync());
+        AddSpeed(idle, min: 3, minOfEtcd: 1);
+
+        var light = Define<FirecloudBulkStore>("light", "empty member under 200 puts/s", store => store.RecoverUnderLightLoadAsync());
+        if (light.Current is not null)
+            rows.Add(Row.Ratio(light.Id, light.Current, idle.Current!, Quantities.Duration, max: 1.3));
+        if (light.Baseline is not null)
+            rows.Add(Row.Ratio(light.Id, light.Baseline, idle.Baseline!, Quantities.Duration));
 
         var loaded = Define<FirecloudBulkStore>("loaded", "empty member under load", store => store.RecoverUnderLoadAsync());
         AddSpeed(loaded, min: 4);
@@ -57,6 +64,9 @@ internal static class BulkBench
         var scrub = Define<FirecloudBulkStore>("scrub", "four idle nodes", store => store.ScrubAsync());
         Compare(scrub, Quantities.Cpu);
         Add(scrub, Quantities.ScrubCpu);
+
+        Compare(DefineDelayed("distant", "backup between regions", store => store.BackUpAsync()), Quantities.KeyRate, min: 3);
+        Compare(DefineDelayed("uncached", "gets with 1 ms reads", store => store.GetAsync(options.Window)), Sample.PerSecond, min: 2);
 
         if (options.TtlDuration == TimeSpan.Zero)
             return rows;
@@ -89,6 +99,13 @@ internal static class BulkBench
                 CreateMetric(baseline, title, run),
                 CreateMetric(typeof(TStore) == typeof(BulkStore) ? etcd : null, title, run)
             );
+
+        Comparison DefineDelayed(string id, string title, Func<DelayedBulkStore, Task<Sample>> run)
+        {
+            Metric? Create(Contender? build, string variable) =>
+                build is null ? null : DelayedBulkStore.CreateMetric(title, build.Title, variable, run);
+            return new(id, Create(current, FirecloudNodes.HostVariable), Create(baseline, FirecloudNodes.BaselineHostVariable), null);
+        }
 
         void AddSpeed(Comparison comparison, double min, double? minOfEtcd = null)
         {

@@ -23,6 +23,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private const int Members = ProcessCells.CellSize;
     private const int LastMember = Members - 1;
     private const int Clients = 64;
+    private const int LightLoadRate = 200;
     private const int PutsPerDelete = 100;
     private const string ScrubThread = "firecloud-scrub";
 
@@ -48,6 +49,16 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         var sample = await MeasureRecoveryAsync(onStarted: null);
         if (!sample.IsPartial)
             await VerifyAsync(Options.Keys);
+        return sample;
+    }
+
+    public async Task<Sample> RecoverUnderLightLoadAsync()
+    {
+        await StartWithoutLastMemberAsync();
+        using var window = new MeasurementWindow();
+        Sample sample = [];
+        await RunUnderLoadAsync(window, seed: 0, async () => sample = await MeasureRecoveryAsync(window.Open), LightLoadRate);
+        sample[Sample.Failures] = window.FailedCount;
         return sample;
     }
 
@@ -299,11 +310,14 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         }
     }
 
-    private async Task RunUnderLoadAsync(MeasurementWindow window, int seed, Func<Task> run)
+    private async Task RunUnderLoadAsync(MeasurementWindow window, int seed, Func<Task> run, double rate = 0)
     {
         using var loop = new RespLoop();
         var connections = loop.Connect(Clients, _ports[..1], default, Data);
-        var load = new ClosedLoopGenerator(connections, new Workload { Keys = Options.Keys, Clients = Clients }, window, seed);
+        var workload = new Workload { Keys = Options.Keys, Clients = Clients, Rate = rate };
+        ILoadGenerator load = rate > 0
+            ? new OpenLoopGenerator(connections, workload, window, seed)
+            : new ClosedLoopGenerator(connections, workload, window, seed);
         load.Start();
         try
         {

@@ -75,13 +75,13 @@ internal sealed class DelayedFirecloud : DelayedStore
     private readonly List<ServerProcess> _servers = [];
     private readonly ProcessCluster _cluster;
 
-    private DelayedFirecloud(DelayedNetwork network, string host, string directory)
+    private DelayedFirecloud(DelayedNetwork network, string host, string settings)
         : base(network) =>
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
             {
                 HostDll = host,
-                RootDirectory = directory,
+                RootDirectory = network.Slot.WorkDirectory, // Only the reads below this directory can be delayed.
                 OnDisk = true,
                 Addresses = [.. Enumerable.Range(0, Nodes).Select(i => $"{network.Slot.Address(i)}:{Port}")],
                 RespPorts = [.. Enumerable.Repeat(RespPort, Nodes)],
@@ -91,6 +91,7 @@ internal sealed class DelayedFirecloud : DelayedStore
                 firecloud.security.secrets = ["{TestSecrets.Members}"]
                 firecloud.security.anonymous-access = admin
                 firecloud.security.protected-mode = off
+                {settings}
                 """,
                 WrapCommand = network.Wrap,
             }
@@ -98,16 +99,16 @@ internal sealed class DelayedFirecloud : DelayedStore
 
     public override IReadOnlyList<ServerProcess> Servers => _servers;
 
-    public static async Task<DelayedFirecloud> StartAsync(string directory)
+    public string[] Addresses => _cluster.Addresses;
+
+    public static async Task<DelayedFirecloud> StartAsync(string hostDll, string settings, DeploymentProfile profile)
     {
-        var host = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable);
-        var store = new DelayedFirecloud(await DelayedNetwork.CreateAsync(Nodes, InitialProfile), host, directory);
+        var store = new DelayedFirecloud(await DelayedNetwork.CreateAsync(Nodes, profile), hostDll, settings);
         try
         {
             for (var i = 0; i < Nodes; i++)
                 store._servers.Add(store._cluster.Start(i));
-            await store._cluster.UntilReadyAsync();
-            await store._cluster.DisconnectAsync();
+            await Readiness.WaitAsync("Firecloud", store.Servers, () => ReadinessProbe.IsServingAsync(store));
             return store;
         }
         catch

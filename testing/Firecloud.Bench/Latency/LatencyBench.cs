@@ -22,8 +22,8 @@ internal static class LatencyBench
 
     private const string RoundTrip = "measured round trip, ms";
 
-    private static readonly Contender FirecloudStore = new("Firecloud, RESP", async stores =>
-        await DelayedFirecloud.StartAsync(stores.CreateDirectory())
+    private static readonly Contender FirecloudStore = new("Firecloud, RESP", async _ =>
+        await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable), "", DelayedStore.InitialProfile)
     )
     {
         UnsupportedReason = DelayedNetwork.UnsupportedReason,
