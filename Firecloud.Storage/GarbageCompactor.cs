@@ -22,13 +22,21 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     // while a snapshot kept them alive.
     private const byte IncludeLastLevel = 3;
 
+    // While the disk is not full, a compaction and its pause last this many times as long as the compaction alone. The
+    // estimate of the garbage includes much that RocksDB has already dropped, such as the versions of a hot key.
+    private const int IntervalFactor = 5;
+
+    private static readonly TimeSpan RetryInterval = TimeSpan.FromSeconds(5);
+
     private long _replacedBytes;
     private long _replacedBlobBytes;
     private GarbageTotals _compacted; // The garbage that the started compactions cover.
     private long _expectedBytes; // The garbage that the running compaction covers.
+    private long _errors;
     private bool _wasFull;
+    private bool _hasUncountedGarbage;
     private Stopwatch? _sinceCompaction;
-    private Task _compaction = Task.CompletedTask;
+    private Task<TimeSpan> _compaction = Task.FromResult(TimeSpan.Zero);
 
     public GarbageTotals Replaced => new(Interlocked.Read(ref _replacedBytes), Interlocked.Read(ref _replacedBlobBytes));
 
@@ -47,20 +55,22 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     {
         var reclaimable = directory.Keys.ReplacedBeforeSnapshots ?? Replaced;
         var garbageBytes = reclaimable.Bytes - _compacted.Bytes;
-        // The garbage from before a restart is unknown, so a full disk always gets one compaction.
-        var hasBecomeFull = directory.Space.IsFull && !_wasFull;
-        _wasFull = directory.Space.IsFull;
+        var isFull = directory.Space.IsFull;
+        var errors = directory.BackgroundErrors;
+        // A disk that becomes full may hold garbage from before a restart, and a failed compaction leaves its garbage behind.
+        _hasUncountedGarbage = isFull && (_hasUncountedGarbage || !_wasFull || errors != _errors);
+        _wasFull = isFull;
+        _errors = errors;
         if (_compaction.IsCompleted)
         {
             _expectedBytes = 0;
-            if (hasBecomeFull || IsShortOfSpace(garbageBytes) || FreesMoreThanItWrites(reclaimable))
+            var isDue = _hasUncountedGarbage && !(_sinceCompaction?.Elapsed < RetryInterval);
+            if (isDue || IsShortOfSpace(garbageBytes) || FreesMoreThanItWrites(reclaimable))
                 Start(reclaimable);
         }
-        else if (_wasFull && garbageBytes >= Math.Max(MinGarbageBytes, _expectedBytes))
+        else if (isFull && garbageBytes >= Math.Max(MinGarbageBytes, _expectedBytes))
         {
-            // A compaction ignores the deletes that follow its start, and can take hours.
-            Cancel();
-            Native.Instance.rocksdb_enable_manual_compaction(db.Handle);
+            // A compaction ignores the deletes that follow its start, and can take hours. The new one replaces it.
             Start(reclaimable);
         }
     }
@@ -68,13 +78,17 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     /// <summary>Cancels a running compaction and waits for it to end, so that the database can be closed.</summary>
     public void Dispose()
     {
-        if (!_compaction.IsCompleted)
-            Cancel();
+        if (_compaction.IsCompleted)
+            return;
+        Native.Instance.rocksdb_disable_manual_compaction(db.Handle);
+        _compaction.Wait();
     }
 
     // Automatic compactions keep the garbage well below a quarter of the data, so more headroom than that needs no help.
     private bool IsShortOfSpace(long garbageBytes)
     {
+        if (!_wasFull && _sinceCompaction?.Elapsed < IntervalFactor * _compaction.Result)
+            return false;
         var headroomBytes = directory.Space.HeadroomBytes;
         return garbageBytes >= Math.Max(MinGarbageBytes, headroomBytes) && headroomBytes < directory.GetSize().SizeBytes / 4;
     }
@@ -91,28 +105,30 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     {
         _expectedBytes += reclaimable.Bytes - _compacted.Bytes;
         _compacted = reclaimable;
+        _hasUncountedGarbage = false;
         _sinceCompaction = Stopwatch.StartNew();
+        var previous = _compaction;
         _compaction = Task.Factory.StartNew(
-            Compact,
+            () => Compact(previous),
             CancellationToken.None,
             TaskCreationOptions.LongRunning,
             TaskScheduler.Default
         );
     }
 
-    private void Cancel()
-    {
-        Native.Instance.rocksdb_disable_manual_compaction(db.Handle);
-        _compaction.Wait();
-    }
-
     // RocksDB works in steps of at most MaxCompactionBytes, and deletes the inputs of each step before it starts the next.
-    private void Compact()
+    private TimeSpan Compact(Task previous)
     {
+        var startedAt = Stopwatch.GetTimestamp();
         var native = Native.Instance;
+        // RocksDB counts these calls, so they cannot undo the one in Dispose.
+        native.rocksdb_disable_manual_compaction(db.Handle);
+        previous.Wait();
+        native.rocksdb_enable_manual_compaction(db.Handle);
         var compactOptions = native.rocksdb_compactoptions_create();
         native.rocksdb_compactoptions_set_bottommost_level_compaction(compactOptions, IncludeLastLevel);
         native.rocksdb_compact_range_opt(db.Handle, compactOptions, nint.Zero, nuint.Zero, nint.Zero, nuint.Zero);
         native.rocksdb_compactoptions_destroy(compactOptions);
+        return Stopwatch.GetElapsedTime(startedAt);
     }
 }

@@ -121,6 +121,9 @@ internal sealed class RocksDirectory : IDisposable
 
     public GarbageCompactor Compactor { get; }
 
+    /// <inheritdoc cref="IOpenStore.BackgroundErrors"/>
+    public long BackgroundErrors => GetNumericProperty("rocksdb.background-errors");
+
     /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
 

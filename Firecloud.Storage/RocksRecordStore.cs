@@ -163,7 +163,7 @@ internal sealed class RocksRecordStore : IOpenStore
     public long HeadroomBytes => _directory.Space.HeadroomBytes;
 
     /// <inheritdoc/>
-    public long BackgroundErrors => EnsureUsable(_directory).GetNumericProperty("rocksdb.background-errors");
+    public long BackgroundErrors => EnsureUsable(_directory).BackgroundErrors;
 
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
     internal int TombstoneScans { get; private set; }

@@ -48,6 +48,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private const int TypicalPageBytes = 4096;
     private const int CancellationTimeoutMs = 5000;
 
+    // Less garbage than this, or than a twentieth of a small store, is not worth the failure of a backup.
+    private const int MinCancellationBytes = 16 << 20;
+
     private readonly IActorRef _self = Context.Self;
     private readonly Flow _flow = new("(page collector)");
     private readonly Scan _frequentScan = new(minGarbage: 256, intervalMs: 1000);
@@ -69,6 +72,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private Configuration _configuration = node.Configuration;
     private MemberSet _responsive;
     private MemberSet _full;
+    private bool _areWritesRefused;
     private long _lastJobId;
     private long _excessPages;
     private long? _postponedSinceMs;
@@ -81,21 +85,21 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    // True if all garbage must be collected now, even at a high cost. One full member does not stop the writers.
-    private bool IsShortOfSpace
-    {
-        get
-        {
-            var counters = node.Counters;
-            var pageBytes = Math.Max(TypicalPageBytes, (counters.Store?.SizeBytes ?? 0) / Math.Max(1, counters.Records));
-            var lacksSpace = !_full.IsEmpty && !_configuration.Votes.IsQuorum(_responsive - _full);
-            var headroomBytes =
-                lacksSpace ? 0
-                : _full.Contains(node.Self) ? long.MaxValue
-                : counters.HeadroomBytes;
-            return DiskSpaceStatus.MustRelease(counters.GarbagePages * pageBytes, headroomBytes);
-        }
-    }
+    private long StoreBytes => node.Counters.Store?.SizeBytes ?? 0;
+
+    private long GarbageBytes =>
+        node.Counters.GarbagePages * Math.Max(TypicalPageBytes, StoreBytes / Math.Max(1, node.Counters.Records));
+
+    // The space that remains for writers. One full member does not stop them.
+    private long HeadroomBytes =>
+        _areWritesRefused ? 0
+        : _full.Contains(node.Self) ? long.MaxValue
+        : node.Counters.HeadroomBytes;
+
+    // True if all garbage must be collected now, even at a high cost.
+    private bool IsShortOfSpace => DiskSpaceStatus.MustRelease(GarbageBytes, HeadroomBytes);
+
+    private bool MustCancelBackups => IsShortOfSpace && GarbageBytes >= Math.Min(MinCancellationBytes, StoreBytes / 20);
 
     protected override void PreStart()
     {
@@ -116,6 +120,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             case MembershipViewChanged view:
                 _responsive = view.Usable - view.Avoided - view.WarmingUp;
                 _full = view.Full;
+                _areWritesRefused = !_full.IsEmpty && !_configuration.Votes.IsQuorum(view.Usable - _full);
                 break;
             case ConfigurationInstalled installed:
                 _configuration = installed.Record.Configuration;
@@ -157,7 +162,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         Query(
             priority: 0,
             isBulk: false,
-            store => hasBackup = HasBackup(store, shard),
+            store => hasBackup = GetBackups(store, shard) is not null,
             _ =>
             {
                 if (!hasBackup && _backupShard == shard)
@@ -169,8 +174,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         );
     }
 
-    private static bool HasBackup(IOpenStore store, int shard) =>
-        store.GetMetadata(shard, TransactionKeys.ForBackupList(shard)).HasValue;
+    private static byte[]? GetBackups(IOpenStore store, int shard) =>
+        store.Get(shard, TransactionKeys.ForBackupList(shard)).Record.Value;
 
     private void Rest(Scan scan)
     {
@@ -234,11 +239,12 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         var isDue = found.IsWorthListing || isIdle || IsShortOfSpace;
         if (!isDue || _deferred.Contains(found.Key))
             return;
-        if (found.HasBackup && IsShortOfSpace && node.Counters.GarbagePages >= _frequentScan.MinGarbage)
-            CancelBackups(shard);
         // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
         // roots, so live pages are temporarily counted as garbage.
-        if (found.HasBackup || _configuration.Placement.IsSuspended || _configuration.GetRole(shard) != ShardRole.Serving)
+        var isServing = !_configuration.Placement.IsSuspended && _configuration.GetRole(shard) == ShardRole.Serving;
+        if (isServing && found.Backups is { } backups && MustCancelBackups)
+            CancelBackups(shard, backups);
+        if (found.HasBackup || !isServing)
             Postpone(found.HasBackup ? shard : null);
         else if (_running.Add(found.Key))
         {
@@ -250,11 +256,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     }
 
     // Deletes the shard's list of running backups, as if its lease had expired. The backups fail when they next renew it.
-    private void CancelBackups(int shard)
+    private void CancelBackups(int shard, byte[] backups)
     {
-        if (!_cancellingShards.Add(shard))
+        if (RunningBackup.Decode(backups).Exists(backup => backup.IsRestore) || !_cancellingShards.Add(shard))
             return;
-        var delete = new Phase([(TransactionKeys.ForBackupList(shard), Operation.Delete())], CancellationTimeoutMs);
+        var delete = new Phase([(TransactionKeys.ForBackupList(shard), Operation.CompareAndSet(backups, null))], CancellationTimeoutMs);
         Send(delete, priority: 0, () => _cancellingShards.Remove(shard));
     }
 
@@ -337,8 +343,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     private sealed record Job(long Id, Scan Scan, Candidate Found, PageCollector Collector, IEnumerator<Phase> Phases);
 
-    private sealed record Candidate(Key Key, long Garbage, long Live, RecordVersion Modified, bool HasBackup)
+    private sealed record Candidate(Key Key, long Garbage, long Live, RecordVersion Modified, byte[]? Backups)
     {
+        public bool HasBackup => Backups is not null;
+
         // Finding garbage requires listing all pages of the key, which pays off only if at least a third of them are garbage.
         public bool IsWorthListing => 2 * Garbage >= Live;
 
@@ -385,7 +393,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 if (garbage >= minGarbage && isCollected(shard))
                 {
                     var root = store.GetMetadata(shard, key);
-                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, HasBackup(store, shard)));
+                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, GetBackups(store, shard)));
                     bytes += root.ValueBytes;
                 }
                 bytes += key.Length;

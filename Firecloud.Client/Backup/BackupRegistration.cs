@@ -35,6 +35,9 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     /// <summary>Gets the interval at which the backup's registration is renewed.</summary>
     public TimeSpan RenewalInterval { get; init; } = TimeSpan.FromSeconds(20);
 
+    /// <inheritdoc cref="RunningBackup.IsRestore"/>
+    public bool IsRestore { get; init; }
+
     /// <summary>Gets the backup ID and the attempt number that identify the registration in the first shard.</summary>
     public RunningBackup FirstEntry => new(Id, 0, _attempts[0]);
 
@@ -46,10 +49,11 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     public static async Task<BackupRegistration?> TryProtectPagesAsync(
         FirecloudClient client,
         int[] shards,
+        bool isRestore,
         CancellationToken stop
     )
     {
-        var registration = new BackupRegistration(client, shards);
+        var registration = new BackupRegistration(client, shards) { IsRestore = isRestore };
         try
         {
             await registration.StartAsync(stop).ConfigureAwait(false);
@@ -113,7 +117,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     private void Add(int index, List<RunningBackup> backups)
     {
         Remove(backups);
-        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
+        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]) { IsRestore = IsRestore });
     }
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
@@ -129,7 +133,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
                     + "clocks agree."
             );
         }
-        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, _attempts[index]));
+        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, _attempts[index]) { IsRestore = IsRestore });
     }
 
     private async Task RenewUntilStoppedAsync()

@@ -59,9 +59,8 @@ public sealed class RocksFullDiskTests : IDisposable
     public async Task Store_retries_a_flush_that_failed_on_a_full_disk_and_loses_no_data()
     {
         var store = Open();
-        await PutAsync(store, 40, LargeValue);
         _disk.FillAllBut(1 << 20);
-        store.Poll();
+        await PutAsync(store, 40, LargeValue);
         _disk.FillAllBut(0); // The store has released its reserved disk space. Fill that space as well.
         store.Poll();
         Assert.True(store.IsExhausted);

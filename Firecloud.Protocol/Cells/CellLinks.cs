@@ -274,7 +274,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (!IsOfCluster(reply) || (link == Home && !IsOfOtherCell(reply)))
             return;
         Merge(reply.Placement!.Map);
-        if (_hasHeardFromOtherCell || !isVerified)
+        // A single member may have missed the latest map.
+        if (_hasHeardFromOtherCell || !link.Configuration.Votes.IsQuorum(link.Verified))
             return;
         _hasHeardFromOtherCell = true;
         Changed?.Invoke();

@@ -1,5 +1,6 @@
 // Messages for reading a range of keys (see range reads in docs/internals/protocol.md). A client sends a
 // RangeRequest to any node. That node sends RangePageRequests to a quorum of replicas and merges their pages.
+using System.IO.Hashing;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Messages;
@@ -137,6 +138,24 @@ internal sealed record RangePageRequest(
     /// with identical records omits them.
     /// </summary>
     public UInt128? LeadHash { get; init; }
+
+    /// <summary>Gets the number of further pages that the replica sends without a request, up to three.</summary>
+    public int FollowingPages { get; init; }
+
+    /// <summary>Returns the implied request for the page after the given one, or null if no page follows.</summary>
+    /// <remarks>
+    /// The nonce depends on the key at which the page ends. The reader therefore never combines the pages of two responses that
+    /// divide the keys differently, which could leave a gap.
+    /// </remarks>
+    public RangePageRequest? GetFollowing(RangePage page) =>
+        FollowingPages > 0 && page.End is { } end && Interval.After(end.Span, IsReverse) is { } rest
+            ? this with
+            {
+                Nonce = XxHash3.HashToUInt64(end.Span, (long)Nonce),
+                Interval = rest,
+                FollowingPages = FollowingPages - 1,
+            }
+            : null;
 }
 
 /// <summary>The component that requests a page of records. Replicas throttle all readers except <see cref="Client"/>.</summary>

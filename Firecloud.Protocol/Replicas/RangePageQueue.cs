@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -13,7 +14,7 @@ internal sealed class RangePageQueue(Action<RangePageRequest> serve) : IBulkTask
     /// The maximum number of queued requests per reader, beyond which the oldest is dropped. The limit covers the number of
     /// requests that a reader has in flight.
     /// </summary>
-    public const int MaxPerReader = 4;
+    public const int MaxPerReader = RecordStream.MaxRounds;
 
     private readonly List<RangePageRequest> _requests = [];
 

@@ -360,6 +360,8 @@ internal sealed class Replica
             // absent.
             var receiver = request.Reader == PageReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
             _afterSync.Add(receiver, request.From, page);
+            if (request.GetFollowing(page) is { } following)
+                _bulk.AddPageRequest(following);
             return;
         }
         if (_bulk.Eraser is { HasWork: true })

@@ -17,9 +17,16 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     /// <summary>The maximum number of snapshots that a replica keeps at once.</summary>
     public const int MaxSnapshots = 16;
 
+    // A throttled replica responds with fewer pages after this time, so that the request does not time out.
+    private const int MaxReadMs = 250;
+
+    // An upper bound for the encoded size of a transaction's lock.
+    private const int LockBytes = 128;
+
     private readonly Dictionary<ulong, (IStoreSnapshot Records, long ExpiresAtMs)> _snapshots = [];
     private readonly HashSet<ulong> _pauses = [];
     private readonly List<PendingRead> _reads = [];
+    private long _nowMs;
 
     /// <summary>Gets a value indicating whether the replica must hold back its output.</summary>
     public bool IsPaused => _pauses.Count > 0;
@@ -58,7 +65,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
                 break;
             case SnapshotStep.Read when exists:
                 _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has abandoned any earlier read.
-                _reads.Add(new PendingRead(request, respond));
+                _reads.Add(new PendingRead(request, respond) { DueMs = nowMs + MaxReadMs });
                 break;
             case SnapshotStep.Release when exists:
                 Discard(request.Id);
@@ -82,7 +89,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             return;
         }
         var last = ReadPage(snapshot, read);
-        if (last is { } key && read.Bytes < MaxResponseBytes && read.Unread.After(key.Span, isReverse: false) is { } unread)
+        var mayContinue = read.Bytes < MaxResponseBytes && _nowMs < read.DueMs;
+        if (mayContinue && last is { } key && read.Unread.After(key.Span, isReverse: false) is { } unread)
         {
             read.Unread = unread;
             _reads.Add(read);
@@ -94,6 +102,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     /// <summary>Discards the snapshots that were not resumed or renewed in time.</summary>
     public void OnTick(long nowMs)
     {
+        _nowMs = nowMs;
         foreach (var (expiring, snapshot) in _snapshots)
         {
             if (nowMs >= snapshot.ExpiresAtMs)
@@ -117,7 +126,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
         {
             if (stored.Record.Exists)
                 read.Records.Add(new KeyedRecord(key, stored));
-            read.Bytes += Batching.SizeOf(key, stored.Record);
+            read.Bytes += Batching.SizeOf(key, stored.Record) + stored.Record.PackedDedupList.Length;
+            read.Bytes += stored.Record.Lock is null ? 0 : LockBytes;
             count++;
             if (count == RangePageServer.MaxEntries || read.Bytes >= endBytes)
                 return key;
@@ -138,6 +148,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
         public SnapshotRequest Request => request;
 
         public Action<SnapshotResponse> Respond => respond;
+
+        public long DueMs { get; init; }
 
         public KeyInterval Unread { get; set; } = request.Interval;
 

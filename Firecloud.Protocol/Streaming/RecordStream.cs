@@ -36,9 +36,13 @@ internal sealed class RecordStream(
 )
 {
     /// <summary>The maximum number of rounds that have started and whose results have not been consumed.</summary>
-    public const int MaxRounds = 4;
+    public const int MaxRounds = 8;
 
     private const int MaxRetryFactor = 8;
+    private const int MaxFollowingPages = 3;
+
+    // The stream reads ahead if a lead page takes longer than this fraction of the retry time.
+    private const double ReadAheadFraction = 0.04;
 
     // One in this many rounds sends its request to all members, to find a faster quorum.
     private const int RoundsPerProbe = 16;
@@ -50,6 +54,7 @@ internal sealed class RecordStream(
     private const double MaxEstimatedProgress = 0.99;
 
     private readonly Queue<Round> _rounds = new(); // The rounds that have received their first page, oldest first.
+    private readonly List<RangePage> _earlyPages = []; // Following pages that may have overtaken the current lead page.
     private Configuration? _epochConfiguration; // The current configuration, if the epoch has changed since the start.
     private RangeRound? _leadRead; // The request for the next round's first page, which sets that round's key interval.
     private KeyInterval? _unread = KeyInterval.All; // The key interval that no round has covered yet.
@@ -62,6 +67,8 @@ internal sealed class RecordStream(
     private long _examinedRecords;
     private long _totalRecords;
     private long _nowMs;
+    private long _leadDelayMs;
+    private int _roundsSinceDiscard;
     private bool _isReverse;
     private (long AtMs, (KeyTotals, long) Totals)? _lastTurn;
 
@@ -120,16 +127,17 @@ internal sealed class RecordStream(
         _unread = _rounds.TryPeek(out var oldest) ? oldest.Unread : _unread;
         _rounds.Clear();
         _leadRead = null;
+        _earlyPages.Clear();
         Requests.Clear();
     }
 
     public void OnPage(RangePage page)
     {
         _late = _late.Without(page.From);
-        if (page.Nonce == _leadRead?.Request.Nonce && !page.IsSame && _leadRead.Add(page))
-            AddRound(page);
-        else if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { } round)
+        if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { } round)
             AddPage(round, page);
+        else if (!page.IsSame)
+            AddLeadPage(page);
         SendRequests();
     }
 
@@ -155,6 +163,7 @@ internal sealed class RecordStream(
             Round = number,
             MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead.Entries),
         };
+        _roundsSinceDiscard = last is null ? Math.Min(_roundsSinceDiscard + 1, MaxRounds) : 0;
         if (last is not null)
         {
             // This round covered only part of its key interval, because one member had too many records for a single page.
@@ -207,18 +216,33 @@ internal sealed class RecordStream(
     private MemberSet GetAwaitedMembers(Round round) =>
         HasAgreed(round) ? GetAskedMembers(round) & MemberSet.Empty.With(self) : _members;
 
+    private void AddLeadPage(RangePage page)
+    {
+        _earlyPages.Add(page);
+        while (_earlyPages.Find(early => early.Nonce == _leadRead?.Request.Nonce) is { } lead)
+        {
+            _earlyPages.Remove(lead);
+            if (_leadRead!.Add(lead))
+                AddRound(lead);
+        }
+        _earlyPages.RemoveRange(0, Math.Max(0, _earlyPages.Count - (_leadRead?.Request.FollowingPages ?? 0)));
+    }
+
     private void AddRound(RangePage lead)
     {
         var request = _leadRead!.Request;
+        _leadDelayMs = Math.Max(_leadDelayMs, _nowMs - _leadRead.StartedMs);
         if (IsSlow(_leadRead))
             _slowLead = lead.From;
         var interval = request.Interval.Through(lead.End, request.IsReverse);
-        var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash });
+        var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash, FollowingPages = 0 });
         pages.Add(lead with { HasMore = false, LastSkipped = null });
         var isProbe = StartedRounds % RoundsPerProbe == 0 || !_agreeing.Contains(lead.From);
         var quorum = MayLeadLocally && _members.Contains(self) ? _agreeing.With(self) : _agreeing;
         _rounds.Enqueue(new Round(StartedRounds, request.Interval, lead, pages) { Quorum = isProbe ? [] : quorum });
-        _leadRead = null;
+        // The lead has already read the following page, so its round keeps the number of the round that requested it.
+        _leadRead = request.GetFollowing(lead) is { } following ? CreateRound(following) : null;
+        _leadRead?.Selected = [lead.From];
         _unread = request.Interval.After(interval, request.IsReverse);
         ChooseDirection((lead.Totals, lead.StoredRecords));
     }
@@ -261,7 +285,8 @@ internal sealed class RecordStream(
                 limits.PageRecords,
                 RangePageContent.Records
             );
-            _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards });
+            _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards, FollowingPages = GetReadAhead() });
+            _leadDelayMs = 0;
         }
         CheckTimeout(_leadRead);
         var punctual = _members - _late;
@@ -270,6 +295,12 @@ internal sealed class RecordStream(
         else if ((_leadRead.Selected & _members).IsEmpty)
             Send(_leadRead, [punctual.Contains(_lead ?? self) ? _lead ?? self : punctual.Last()]);
     }
+
+    // Reading ahead hides a long round trip, but is wasted while members with different records cause rounds to be discarded.
+    private int GetReadAhead() =>
+        _leadDelayMs > ReadAheadFraction * limits.RetryMs
+            ? Math.Min(Math.Min(MaxFollowingPages, _roundsSinceDiscard / 2), MaxRounds - 1 - _rounds.Count)
+            : 0;
 
     private RangeRound CreateRound(RangePageRequest request) =>
         new(request, _epochConfiguration ?? configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };

@@ -49,9 +49,12 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         var hasShrunk = false;
         foreach (var key in transaction.Keys)
         {
-            var bytes = key.HasChanges ? key.Changes.GrowthBytes : 0;
-            totalBytes += bytes;
-            hasShrunk |= bytes < 0;
+            if (!key.HasChanges)
+                continue;
+            var bytes = key.Changes.GrowthBytes;
+            var addsRecord = key.Read.Value is null && key.Changes.Current is { Value: not null, ValueKind: not ValueKind.List };
+            totalBytes += addsRecord ? bytes + key.Key.Length + CommitRecord.MaxWriteOverheadBytes : bytes;
+            hasShrunk |= bytes < 0 || key.Changes.OnlySetsExpiry;
         }
         return hasShrunk && totalBytes <= 0;
     }

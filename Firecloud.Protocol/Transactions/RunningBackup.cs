@@ -8,21 +8,28 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Attempt">The number of the attempt that added the entry.</param>
 internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attempt = 0)
 {
-    // The state byte of every entry that this version writes. Lower values identify a backup by a client from before version 1.0,
+    // The state bytes of the entries that this version writes. Lower values identify a backup by a client from before version 1.0,
     // which is consistent only if transactions keep their commit records for it. Transactions no longer do so.
     private const byte State = 4;
+    private const byte RestoreState = 5;
 
     private const int StateOffset = 16;
     private const int ExpiryOffset = StateOffset + 1;
     private const int AttemptOffset = ExpiryOffset + sizeof(long);
     private const int EntryBytes = AttemptOffset + sizeof(int);
 
+    /// <summary>
+    /// Gets a value indicating whether the entry protects pages that a restore needs. They are not garbage, so a lack of space is
+    /// no reason to remove the entry.
+    /// </summary>
+    public bool IsRestore { get; init; }
+
     /// <summary>Returns true if a list contains a backup by a client from before version 1.0, which must not complete.</summary>
-    public static bool HasUnsupported(byte[]? list) => Split(list).Any(entry => entry[StateOffset] != State);
+    public static bool HasUnsupported(byte[]? list) => Split(list).Any(entry => !IsSupported(entry));
 
     /// <summary>Decodes the supported entries of a list. The result is empty if the value is null or invalid.</summary>
     public static List<RunningBackup> Decode(byte[]? value) =>
-        [.. Split(value).Where(entry => entry[StateOffset] == State).Select(entry => DecodeEntry(entry))];
+        [.. Split(value).Where(IsSupported).Select(entry => DecodeEntry(entry))];
 
     /// <summary>Encodes a list of backups. The result is null for an empty list, so that the key is deleted.</summary>
     public static byte[]? Encode(IReadOnlyList<RunningBackup> backups)
@@ -32,7 +39,7 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
         {
             var entry = value.AsSpan(i * EntryBytes, EntryBytes);
             backups[i].Id.TryWriteBytes(entry);
-            entry[StateOffset] = State;
+            entry[StateOffset] = backups[i].IsRestore ? RestoreState : State;
             BinaryPrimitives.WriteInt64LittleEndian(entry[ExpiryOffset..], backups[i].ExpiresAt);
             BinaryPrimitives.WriteInt32LittleEndian(entry[AttemptOffset..], backups[i].Attempt);
         }
@@ -42,6 +49,8 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
     /// <summary>Returns the entry of a backup in a list, or the default value if the list has none.</summary>
     public static RunningBackup Find(byte[]? list, Guid id) => Decode(list).Find(backup => backup.Id == id);
 
+    private static bool IsSupported(byte[] entry) => entry[StateOffset] is State or RestoreState;
+
     private static IEnumerable<byte[]> Split(byte[]? list) =>
         list is null || list.Length % EntryBytes != 0 ? [] : list.Chunk(EntryBytes);
 
@@ -50,5 +59,8 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
             new Guid(entry[..StateOffset]),
             BinaryPrimitives.ReadInt64LittleEndian(entry[ExpiryOffset..]),
             BinaryPrimitives.ReadInt32LittleEndian(entry[AttemptOffset..])
-        );
+        )
+        {
+            IsRestore = entry[StateOffset] == RestoreState,
+        };
 }

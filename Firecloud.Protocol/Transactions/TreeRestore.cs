@@ -14,8 +14,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
 {
     private static readonly OperationResult Unregistered = OperationResult.Refused(
         RefusalCode.BadRequest,
-        "The registration that protects the collection from garbage collection has expired, because it was not renewed in time "
-            + "or the nodes ran short of space."
+        "The registration that protects the collection from garbage collection has expired, because it was not renewed in time."
     );
 
     private Transaction? _transaction;

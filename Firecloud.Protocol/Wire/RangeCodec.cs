@@ -18,6 +18,9 @@ internal static class RangeCodec
     private const byte IsBulk = 64;
     private const byte HasLeadHash = 128;
 
+    // The bits of a range page request's flags that hold the number of following pages.
+    private const byte FollowingPages = 6;
+
     // The flag bits of a range page.
     private const byte HasMore = 1;
     private const byte HasRecords = 2;
@@ -201,6 +204,7 @@ internal static class RangeCodec
         var flags =
             (request.IsReverse ? IsReverse : 0)
             | (request.InLeafOrder ? InLeafOrder : 0)
+            | ((request.FollowingPages << 1) & FollowingPages)
             | (request.LeadHash is null ? 0 : HasLeadHash);
         writer.WriteByte((byte)flags);
         writer.WriteInt32(request.MaxRecords);
@@ -216,12 +220,13 @@ internal static class RangeCodec
         var from = reader.ReadMember();
         var nonce = reader.ReadFixed64();
         var interval = ReadInterval(ref reader);
-        var flags = reader.ReadFlags(IsReverse | InLeafOrder | HasLeadHash);
+        var flags = reader.ReadFlags(IsReverse | FollowingPages | InLeafOrder | HasLeadHash);
         var maxRecords = reader.ReadInt32();
         var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.Records);
         return new RangePageRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,
+            FollowingPages = (flags & FollowingPages) >> 1,
             Reader = (PageReader)reader.ReadEnum((byte)PageReader.Reconfigurator),
             SkippedShards = new ShardSet(reader.ReadOptionalBytes()),
             LeadHash = (flags & HasLeadHash) != 0 ? ReadHash(ref reader) : null,

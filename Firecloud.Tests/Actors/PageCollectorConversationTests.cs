@@ -87,6 +87,18 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         Assert.Null(Store.Get(0, Backups).Record.Value);
     }
 
+    [Fact]
+    public void Collector_keeps_the_pages_of_a_restore_when_space_is_short()
+    {
+        AddGarbage(Key, 300);
+        Write(Backups, RunningBackup.Encode([new RunningBackup(Guid.Empty, 1) { IsRestore = true }]));
+        _counters.HeadroomBytes = 0;
+
+        Run(seconds: 10);
+
+        Assert.Equal(0, _requests);
+    }
+
     [Theory, InlineData(400, false), InlineData(PageCollector.MaxListedPages + 1, true)]
     public void Collector_deletes_many_garbage_pages_without_delay_and_reports_when_it_falls_behind(int pages, bool isBehind)
     {

@@ -45,6 +45,9 @@ internal sealed class ReplicaGroup
     /// <summary>Gets or sets a filter for the pages of records sent to member 3. Returning false drops the page.</summary>
     public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
 
+    /// <summary>Gets or sets the time between two exchanges of messages, in milliseconds. Each exchange is in reverse order.</summary>
+    public int SlowExchangeMs { get; set; }
+
     /// <summary>Gets the pages of records that were sent to member 3.</summary>
     public List<RangePage> Pages { get; } = [];
 
@@ -120,7 +123,7 @@ internal sealed class ReplicaGroup
 
     private void Step()
     {
-        Observed.OnTick(_nowMs += StepMs, wallMs: 0);
+        Observed.OnTick(_nowMs += Math.Max(StepMs, SlowExchangeMs), wallMs: 0);
         foreach (var member in Recovering)
             Observed.TryHandle(new IncarnationRequest(member, Nonce: 1));
         var sent = new List<ReplicaMessage>();
@@ -134,6 +137,8 @@ internal sealed class ReplicaGroup
                     replica.OnSynced();
             }
         }
+        if (SlowExchangeMs > 0)
+            sent.Reverse();
         var codec = new Codec(4, _configuration.Shards);
         foreach (var (_, member, message) in sent.Where(m => m.To == ReplicaReceiver.Replica && !Unresponsive.Contains(m.Member)))
             Deliver(_replicas[member], codec.Decode(codec.Encode(message)));

@@ -170,7 +170,10 @@ internal record Operation
 
     /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
     /// <remarks>The result is false for transaction steps, because disk space is checked when the transaction commits.</remarks>
-    public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null && !FreesSpace && !CollectionEdit.IsRemoval(this);
+    public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null && !FreesSpace && !OnlyRemoves;
+
+    // True if the operation removes elements now, or the whole value later.
+    private bool OnlyRemoves => CollectionEdit.IsRemoval(this) || Update is { Change: UpdateChange.Keep, Expiry: ExpiryRule.At };
 
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;

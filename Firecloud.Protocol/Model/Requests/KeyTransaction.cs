@@ -51,6 +51,9 @@ internal sealed class KeyTransaction
         (ChangedTree?.Bytes ?? TreeRoot.GetDataBytes(_record.ValueKind, _record.Value))
         - TreeRoot.GetDataBytes(_initial.ValueKind, _initial.Value);
 
+    /// <summary>Gets a value indicating whether the operations have only set an expiration.</summary>
+    public bool OnlySetsExpiry => _expiry == ExpiryRule.At && ChangedTree is null && _record.Value == _initial.Value;
+
     /// <summary>
     /// Gets the conditional update that commits the transaction, or null if the key's state stays the same. If the condition
     /// fails, the update returns the key's current state, from which the caller can retry the transaction.
@@ -74,7 +77,7 @@ internal sealed class KeyTransaction
                 ExpiresAt = update.Expiry == ExpiryRule.At ? _expiryOperation.ExpiresAt : 0,
                 ExpiresFromNow = update.Expiry == ExpiryRule.At && _expiryOperation.ExpiresFromNow,
                 ReturnsExpiry = true,
-                FreesSpace = GrowthBytes < 0,
+                FreesSpace = GrowthBytes < 0 || OnlySetsExpiry,
             };
         }
     }

@@ -15,6 +15,6 @@ internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IR
     /// </summary>
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
 
-    /// <summary>Gets a value indicating whether the map includes the map of another cell.</summary>
+    /// <summary>Gets a value indicating whether the map includes the maps of a quorum of another cell.</summary>
     public bool HasHeardFromOtherCell { get; init; }
 }

@@ -74,10 +74,12 @@ public class BacklogTests
         Assert.Equal((ResultKind.Done, true), (throttled.Result.Kind, throttled.Result.IsThrottled));
     }
 
-    [Theory, InlineData(false, 1000, true), InlineData(false, 4000, false), InlineData(true, 1000, false)]
-    public void Bulk_write_is_delayed_only_while_clients_are_active(bool areOthersBulk, int atMs, bool isDelayed)
+    [Theory]
+    [InlineData(false, 64, 1000, true), InlineData(false, 1, 1000, false), InlineData(false, 64, 4000, false)]
+    [InlineData(true, 64, 1000, false)]
+    public void Bulk_write_is_delayed_only_while_it_delays_many_clients(bool areOthersBulk, int clients, int atMs, bool isDelayed)
     {
-        Write(Make.Put("v") with { IsBulk = areOthersBulk }, concurrency: 8, untilMs: 1000);
+        Write(Make.Put("v") with { IsBulk = areOthersBulk }, clients, untilMs: 1000);
         _cluster.RunUntil(atMs);
 
         var call = _cluster.Call(1, new Key("bulk"), Make.Put("v") with { IsBulk = true });

@@ -351,6 +351,34 @@ public class RecoveryTests
     }
 
     [Fact]
+    public void Recovery_reads_several_pages_per_round_trip_from_distant_members()
+    {
+        _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 3700));
+        _group.SlowExchangeMs = 25;
+        var recovery = _group.StartRecovery();
+
+        // The 200 pages would need 10 s at one page per round trip.
+        _group.RunUntil(() => recovery.IsDone, timeoutMs: 4000);
+
+        _group.AssertConverged();
+    }
+
+    [Fact]
+    public void Following_page_matches_only_a_predecessor_that_ends_at_the_same_key()
+    {
+        var request = new RangePageRequest(3, 1, KeyInterval.All, false, 20, RangePageContent.Records) { FollowingPages = 1 };
+
+        Assert.Equal(GetNonce(pageRecords: 10), GetNonce(pageRecords: 10));
+        Assert.NotEqual(GetNonce(pageRecords: 10), GetNonce(pageRecords: 11));
+
+        ulong GetNonce(int pageRecords)
+        {
+            var limited = request with { MaxRecords = pageRecords };
+            return request.GetFollowing(RangePageServer.ReadPage(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!.Nonce;
+        }
+    }
+
+    [Fact]
     public void Recovery_knows_the_missing_members_only_after_its_requests_have_timed_out()
     {
         var recovery = StartWithoutQuorumOfSources();
