@@ -1,3 +1,5 @@
+using Hangfire.Redis.StackExchange;
+using Hangfire.Server;
 using StackExchange.Redis;
 
 namespace Firecloud.IntegrationTests.Docs;
@@ -23,5 +25,27 @@ internal static class RedisClientSettings
         options.ReconnectRetryPolicy = new LinearRetry(500);
         // End of the code sample in redis-clients.md.
         return options;
+    }
+
+    public static (RedisStorage Storage, IDisposable Server) StartHangfire(IConnectionMultiplexer connection, string prefix)
+    {
+        // Start of the code sample in redis-clients.md.
+        // A worker misses the notifications that are published while it reconnects.
+        var timeout = TimeSpan.FromMilliseconds(500);
+        var storage = new RedisStorage(connection, new RedisStorageOptions { Prefix = prefix, FetchTimeout = timeout });
+
+        // The workers of a BackgroundJobServer would pause for 1, 4 and then 9 seconds after consecutive errors.
+        var server = new BackgroundProcessingServer(
+            storage,
+            [
+                new Worker().UseBackgroundPool(threadCount: 20),
+                new DelayedJobScheduler().UseBackgroundPool(threadCount: 1),
+                new RecurringJobScheduler().UseBackgroundPool(threadCount: 1),
+            ],
+            new Dictionary<string, object> { ["Queues"] = (string[])["default"], ["WorkerCount"] = 20 },
+            new BackgroundProcessingServerOptions { RetryDelay = _ => TimeSpan.FromMilliseconds(200) }
+        );
+        // End of the code sample in redis-clients.md.
+        return (storage, server);
     }
 }

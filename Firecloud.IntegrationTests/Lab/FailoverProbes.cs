@@ -3,7 +3,6 @@ using Firecloud.IntegrationTests.Docs;
 using Firecloud.IntegrationTests.Processes;
 using Firecloud.TestSupport.Processes;
 using Hangfire;
-using Hangfire.Redis.StackExchange;
 using StackExchange.Redis;
 using Xunit;
 
@@ -64,9 +63,8 @@ public sealed class FailoverProbes : IAsyncDisposable
             connection.GetDatabase().StringIncrement("stackexchange");
             Log(path, startedMs);
         });
-        var second = TimeSpan.FromSeconds(1);
-        var storage = new RedisStorage(connection, new RedisStorageOptions { Prefix = $"{route}:", FetchTimeout = second });
-        _clients.Push(new BackgroundJobServer(new BackgroundJobServerOptions { WorkerCount = 20 }, storage));
+        var (storage, server) = RedisClientSettings.StartHangfire(connection, $"{route}:");
+        _clients.Push(server);
         var jobs = new BackgroundJobClient(storage) { RetryAttempts = 0 };
         Repeat($"Hangfire {route}", (path, startedMs) => jobs.Enqueue(() => Log(path, startedMs)));
 
