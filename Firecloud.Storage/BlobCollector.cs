@@ -27,7 +27,14 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// <param name="freeBytes">The free space on the disk.</param>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
     /// <param name="isCollecting">True if the previous result was not 0.</param>
-    public static double GetAgeCutoff(long fileCount, long totalBytes, long garbageBytes, long freeBytes, long headroomBytes, bool isCollecting)
+    public static double GetAgeCutoff(
+        long fileCount,
+        long totalBytes,
+        long garbageBytes,
+        long freeBytes,
+        long headroomBytes,
+        bool isCollecting
+    )
     {
         // Garbage may grow to the size of the live values, at which point the oldest files contain little else. A disk with
         // little free space tolerates less garbage, at the cost of more copying.

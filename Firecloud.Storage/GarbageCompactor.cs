@@ -36,7 +36,8 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     private bool _wasFull;
     private bool _hasUncountedGarbage;
     private Stopwatch? _sinceCompaction;
-    private Task<TimeSpan> _compaction = Task.FromResult(TimeSpan.Zero);
+    private Task _compaction = Task.CompletedTask;
+    private TimeSpan _duration; // Valid when the compaction has completed.
 
     public GarbageTotals Replaced => new(Interlocked.Read(ref _replacedBytes), Interlocked.Read(ref _replacedBlobBytes));
 
@@ -87,7 +88,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     // Automatic compactions keep the garbage well below a quarter of the data, so more headroom than that needs no help.
     private bool IsShortOfSpace(long garbageBytes)
     {
-        if (!_wasFull && _sinceCompaction?.Elapsed < IntervalFactor * _compaction.Result)
+        if (!_wasFull && _sinceCompaction?.Elapsed < IntervalFactor * _duration)
             return false;
         var headroomBytes = directory.Space.HeadroomBytes;
         return garbageBytes >= Math.Max(MinGarbageBytes, headroomBytes) && headroomBytes < directory.GetSize().SizeBytes / 4;
@@ -117,7 +118,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     }
 
     // RocksDB works in steps of at most MaxCompactionBytes, and deletes the inputs of each step before it starts the next.
-    private TimeSpan Compact(Task previous)
+    private void Compact(Task previous)
     {
         var startedAt = Stopwatch.GetTimestamp();
         var native = Native.Instance;
@@ -129,6 +130,6 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
         native.rocksdb_compactoptions_set_bottommost_level_compaction(compactOptions, IncludeLastLevel);
         native.rocksdb_compact_range_opt(db.Handle, compactOptions, nint.Zero, nuint.Zero, nint.Zero, nuint.Zero);
         native.rocksdb_compactoptions_destroy(compactOptions);
-        return Stopwatch.GetElapsedTime(startedAt);
+        _duration = Stopwatch.GetElapsedTime(startedAt);
     }
 }

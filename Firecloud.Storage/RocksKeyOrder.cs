@@ -62,7 +62,8 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         {
             // A snapshot retains only one version of a key that is replaced often, so the free space must have shrunk as well.
             var replacedBytes = directory.Compactor.Replaced.Bytes - snapshot.Replaced.Bytes;
-            var mayRetainSpace = replacedBytes >= directory.Compactor.MinGarbageBytes && headroomBytes <= snapshot.HeadroomBytes / 2;
+            var mayRetainSpace =
+                replacedBytes >= directory.Compactor.MinGarbageBytes && headroomBytes <= snapshot.HeadroomBytes / 2;
             if (mayRetainSpace && DiskSpaceStatus.MustRelease(replacedBytes, headroomBytes))
                 snapshot.Dispose();
         }

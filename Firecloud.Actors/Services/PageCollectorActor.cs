@@ -260,7 +260,10 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         if (RunningBackup.Decode(backups).Exists(backup => backup.IsRestore) || !_cancellingShards.Add(shard))
             return;
-        var delete = new Phase([(TransactionKeys.ForBackupList(shard), Operation.CompareAndSet(backups, null))], CancellationTimeoutMs);
+        var delete = new Phase(
+            [(TransactionKeys.ForBackupList(shard), Operation.CompareAndSet(backups, null))],
+            CancellationTimeoutMs
+        );
         Send(delete, priority: 0, () => _cancellingShards.Remove(shard));
     }
 

@@ -128,9 +128,9 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         {
             throw new FirecloudRefusedException(
                 "The backup's registration in the cluster has expired, because the nodes ran short of space or it was not "
-                    + $"renewed within {LifetimeMs / 1000} s. The backup could lack parts of collections, so no file was written. "
-                    + "Check the free space, and run it again. If backups run on several machines at once, check that their "
-                    + "clocks agree."
+                    + $"renewed within {LifetimeMs / 1000} s. The backup could lack parts of collections, so no file was "
+                    + "written. Check the free space, and run it again. If backups run on several machines at once, check that "
+                    + "their clocks agree."
             );
         }
         backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, _attempts[index]) { IsRestore = IsRestore });

@@ -92,7 +92,9 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         var exported = Array.FindAll(shards, shard => own.GetRole(shard) == ShardRole.Exporting);
         if (exported.Length == 0)
             return summary;
-        var registration = await BackupRegistration.TryProtectPagesAsync(client, exported, isRestore: true, stop).ConfigureAwait(false)
+        var registration = await BackupRegistration
+            .TryProtectPagesAsync(client, exported, isRestore: true, stop)
+            .ConfigureAwait(false)
             ?? throw new FirecloudRefusedException(RefusalReason.PermissionDenied, "The client has lost its admin rights.");
         await using var disposal = registration.ConfigureAwait(false);
         var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of([.. shards.Except(exported)]) };

@@ -117,7 +117,9 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
                     var shard = key.Shard(
                         (await ClusterView.FetchAsync(client, stop).ConfigureAwait(false)).Configuration.Shards
                     );
-                    registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], isRestore: false, stop).ConfigureAwait(false);
+                    registration = await BackupRegistration
+                        .TryProtectPagesAsync(client, [shard], isRestore: false, stop)
+                        .ConfigureAwait(false);
                 }
                 var latest = await GetAsync(key).ConfigureAwait(false);
                 if (latest is not { IsRoot: true })

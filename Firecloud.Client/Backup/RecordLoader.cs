@@ -232,7 +232,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var maxBytes = _cluster.Limits.MaxTreeWriteBytes;
         if (!_registrationsByShard.TryGetValue(shard, out var registration))
         {
-            registration = await BackupRegistration.TryProtectPagesAsync(client, [shard], isRestore: true, stop).ConfigureAwait(false);
+            registration = await BackupRegistration
+                .TryProtectPagesAsync(client, [shard], isRestore: true, stop)
+                .ConfigureAwait(false);
             _registrationsByShard[shard] = registration;
         }
         return registration is not null || pageBytes <= maxBytes

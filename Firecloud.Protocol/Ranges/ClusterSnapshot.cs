@@ -127,8 +127,8 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
                 {
                     Failure =
                         $"Too many members of cell {cells[empty].Configuration.Placement.Cell} have failed or restarted, or "
-                        + "have discarded the snapshot for lack of space. Add disk space or raise firecloud.storage.memory-limit, "
-                        + "or back up while clients write less.";
+                        + "have discarded the snapshot for lack of space. Add disk space or raise "
+                        + "firecloud.storage.memory-limit, or back up while clients write less.";
                 }
                 continue;
             }

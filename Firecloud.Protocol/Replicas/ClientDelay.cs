@@ -2,8 +2,8 @@ namespace Firecloud.Protocol.Replicas;
 
 /// <summary>Estimates how much bulk work delays client requests. This one signal paces all bulk work.</summary>
 /// <remarks>
-/// A request that arrives during a step of bulk work waits for half of the step on average. By Little's law, the number of waiting
-/// requests is that delay times their rate. Short steps and light loads therefore need no pauses.
+/// A request that arrives during a step of bulk work waits for half of the step on average. By Little's law, the number of
+/// waiting requests is that delay times their rate. Short steps and light loads therefore need no pauses.
 /// </remarks>
 internal sealed class ClientDelay
 {

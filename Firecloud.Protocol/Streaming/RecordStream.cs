@@ -285,7 +285,14 @@ internal sealed class RecordStream(
                 limits.PageRecords,
                 RangePageContent.Records
             );
-            _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards, FollowingPages = GetReadAhead() });
+            _leadRead = CreateRound(
+                request with
+                {
+                    Reader = reader,
+                    SkippedShards = SkippedShards,
+                    FollowingPages = GetReadAhead(),
+                }
+            );
             _leadDelayMs = 0;
         }
         CheckTimeout(_leadRead);

@@ -39,7 +39,9 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
                 round.Add(_pages.Dequeue());
                 bytes += round[^1].Value.Length;
             }
-            var requests = round.ConvertAll(page => (page.Address.ToKey(), Operation.Put(page.Value) with { FreesSpace = freesSpace }));
+            var requests = round.ConvertAll(page =>
+                (page.Address.ToKey(), Operation.Put(page.Value) with { FreesSpace = freesSpace })
+            );
             var puts = new Phase(requests, transaction.RemainingUntilCommitMs) { IsUrgent = true };
             yield return puts;
             foreach (var (page, result) in round.Zip(puts.Results))

@@ -8,8 +8,8 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Attempt">The number of the attempt that added the entry.</param>
 internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attempt = 0)
 {
-    // The state bytes of the entries that this version writes. Lower values identify a backup by a client from before version 1.0,
-    // which is consistent only if transactions keep their commit records for it. Transactions no longer do so.
+    // The state bytes of the entries that this version writes. Lower values identify a backup by a client from before version
+    // 1.0, which is consistent only if transactions keep their commit records for it. Transactions no longer do so.
     private const byte State = 4;
     private const byte RestoreState = 5;
 

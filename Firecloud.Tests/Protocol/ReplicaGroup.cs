@@ -45,7 +45,7 @@ internal sealed class ReplicaGroup
     /// <summary>Gets or sets a filter for the pages of records sent to member 3. Returning false drops the page.</summary>
     public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
 
-    /// <summary>Gets or sets the time between two exchanges of messages, in milliseconds. Each exchange is in reverse order.</summary>
+    /// <summary>Gets or sets the one-way delay of a network that also reorders messages, in milliseconds.</summary>
     public int SlowExchangeMs { get; set; }
 
     /// <summary>Gets the pages of records that were sent to member 3.</summary>

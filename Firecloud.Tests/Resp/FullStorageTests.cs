@@ -22,10 +22,13 @@ public sealed class FullStorageTests
 
         const string Removals =
             "LPOP list;LREM list 1 00000000000000001000;LTRIM list 0 1500;BRPOP list 1;RPOPLPUSH list taken;SPOP large;"
-            + "SREM large 00000000000000000007;SPOP small;HDEL hash a;EXPIRE hash 600;EXPIRE list 600;EVAL redis.call('SPOP',KEYS[1]) 1 small";
+            + "SREM large 00000000000000000007;SPOP small;HDEL hash a;EXPIRE hash 600;EXPIRE list 600;"
+            + "EVAL redis.call('SPOP',KEYS[1]) 1 small";
         foreach (var command in Removals.Split(';'))
             Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
-        foreach (var command in "RPUSH list x;LSET list 0 00000000000000000000x;SADD large x;SADD small x;HSET hash c 3".Split(';'))
+        foreach (
+            var command in "RPUSH list x;LSET list 0 00000000000000000000x;SADD large x;SADD small x;HSET hash c 3".Split(';')
+        )
             Assert.Matches("^-DISKFULL ", await client.ExecuteAsync(command.Split(' ')));
         var mixed = await client.PipelineAsync(["LPOP", "list"], ["RPUSH", "list", new string('x', 100)]);
         Assert.Equal([false, true], mixed.Select(reply => reply.StartsWith("-DISKFULL", StringComparison.Ordinal)));

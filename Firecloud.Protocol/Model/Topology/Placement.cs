@@ -108,7 +108,8 @@ internal sealed record Placement(int Cell, ClusterMap Map)
         new(cell, ClusterMap.Create(0, cell, configuration)) { Status = PlacementStatus.Empty };
 
     /// <summary>Returns true if a map shows that this cell has continued without the stores that hold this placement.</summary>
-    public bool IsSupersededBy(ClusterMap map) => Status == PlacementStatus.Active && map.FindCell(Cell)?.Incarnation > Incarnation;
+    public bool IsSupersededBy(ClusterMap map) =>
+        Status == PlacementStatus.Active && map.FindCell(Cell)?.Incarnation > Incarnation;
 
     public ShardRole GetRole(int shard) =>
         Map.Shards[shard] switch

@@ -77,7 +77,10 @@ internal static class RespErrors
             "LOADING",
             "The node has no quorum, has not joined a cluster or is shutting down. The command was not applied. Use another node."
         ),
-        ("DISKFULL", "Too many members lack disk space or memory. The command was not applied. Reads, deletes and pops still work."),
+        (
+            "DISKFULL",
+            "Too many members lack disk space or memory. The command was not applied. Reads, deletes and pops still work."
+        ),
         (
             "UNKNOWN",
             "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."

@@ -374,7 +374,9 @@ public class RecoveryTests
         ulong GetNonce(int pageRecords)
         {
             var limited = request with { MaxRecords = pageRecords };
-            return request.GetFollowing(RangePageServer.ReadPage(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!.Nonce;
+            return request
+                .GetFollowing(RangePageServer.ReadPage(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!
+                .Nonce;
         }
     }
 

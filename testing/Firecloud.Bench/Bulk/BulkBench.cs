@@ -35,7 +35,9 @@ internal static class BulkBench
         var idle = Define<BulkStore>("recovery", "empty member", store => store.RecoverAsync());
         AddSpeed(idle, min: 3, minOfEtcd: 1);
 
-        var light = Define<FirecloudBulkStore>("light", "empty member under 200 puts/s", store => store.RecoverUnderLightLoadAsync());
+        var light = Define<FirecloudBulkStore>("light", "empty member under 200 puts/s", store =>
+            store.RecoverUnderLightLoadAsync()
+        );
         if (light.Current is not null)
             rows.Add(Row.Ratio(light.Id, light.Current, idle.Current!, Quantities.Duration, max: 1.3));
         if (light.Baseline is not null)
@@ -66,7 +68,11 @@ internal static class BulkBench
         Add(scrub, Quantities.ScrubCpu);
 
         Compare(DefineDelayed("distant", "backup between regions", store => store.BackUpAsync()), Quantities.KeyRate, min: 3);
-        Compare(DefineDelayed("uncached", "gets with 1 ms reads", store => store.GetAsync(options.Window)), Sample.PerSecond, min: 2);
+        Compare(
+            DefineDelayed("uncached", "gets with 1 ms reads", store => store.GetAsync(options.Window)),
+            Sample.PerSecond,
+            min: 2
+        );
 
         if (options.TtlDuration == TimeSpan.Zero)
             return rows;
@@ -104,7 +110,12 @@ internal static class BulkBench
         {
             Metric? Create(Contender? build, string variable) =>
                 build is null ? null : DelayedBulkStore.CreateMetric(title, build.Title, variable, run);
-            return new(id, Create(current, FirecloudNodes.HostVariable), Create(baseline, FirecloudNodes.BaselineHostVariable), null);
+            return new(
+                id,
+                Create(current, FirecloudNodes.HostVariable),
+                Create(baseline, FirecloudNodes.BaselineHostVariable),
+                null
+            );
         }
 
         void AddSpeed(Comparison comparison, double min, double? minOfEtcd = null)

@@ -10,7 +10,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Bulk;
 
-/// <summary>Measures one build of Firecloud with distant members or slow disks, and with more data than its caches hold.</summary>
+/// <summary>Measures one build with distant members or slow disks, and with more data than its caches hold.</summary>
 internal sealed class DelayedBulkStore(DelayedFirecloud store, string directory, string hostDll)
 {
     private const int Keys = 200_000;
@@ -32,7 +32,10 @@ internal sealed class DelayedBulkStore(DelayedFirecloud store, string directory,
         {
             UnsupportedReason = DelayedNetwork.UnsupportedReason,
         };
-        return Metric.Create<Workspace>(title, contender, (workspace, _) => MeasureAsync(workspace.Path)) with { RunsOnce = true };
+        return Metric.Create<Workspace>(title, contender, (workspace, _) => MeasureAsync(workspace.Path)) with
+        {
+            RunsOnce = true,
+        };
 
         async Task<Sample> MeasureAsync(string path)
         {
@@ -51,7 +54,9 @@ internal sealed class DelayedBulkStore(DelayedFirecloud store, string directory,
         var file = Path.Combine(directory, $"{Guid.NewGuid()}.backup");
         var backup = Command.Dotnet(hostDll, ["backup", file, "--node", store.Addresses[0], "--secret-file", secretFile]);
         var clock = Stopwatch.StartNew();
-        var result = await Command.RunAsync(store.Network.Slot.InNamespace(BackupMember, backup.FileName, [.. backup.ArgumentList]));
+        var result = await Command.RunAsync(
+            store.Network.Slot.InNamespace(BackupMember, backup.FileName, [.. backup.ArgumentList])
+        );
         var seconds = clock.Elapsed.TotalSeconds;
         return result.ExitCode == 0
             ? new Sample { [Quantities.Duration] = seconds, [Quantities.KeyRate] = Keys / seconds }

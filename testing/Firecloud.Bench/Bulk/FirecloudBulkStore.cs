@@ -314,10 +314,16 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     {
         using var loop = new RespLoop();
         var connections = loop.Connect(Clients, _ports[..1], default, Data);
-        var workload = new Workload { Keys = Options.Keys, Clients = Clients, Rate = rate };
-        ILoadGenerator load = rate > 0
-            ? new OpenLoopGenerator(connections, workload, window, seed)
-            : new ClosedLoopGenerator(connections, workload, window, seed);
+        var workload = new Workload
+        {
+            Keys = Options.Keys,
+            Clients = Clients,
+            Rate = rate,
+        };
+        ILoadGenerator load =
+            rate > 0
+                ? new OpenLoopGenerator(connections, workload, window, seed)
+                : new ClosedLoopGenerator(connections, workload, window, seed);
         load.Start();
         try
         {

@@ -1,6 +1,5 @@
 using System.Net;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Stores;
 using Firecloud.Bench.Stores.Etcd;
 using Firecloud.Bench.Stores.Resp;
 using Firecloud.TestSupport.Clusters;
