@@ -82,7 +82,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _ticks <= MaxTicksAwaitingOtherCells
         && _node.Configuration.Placement is { Status: PlacementStatus.Active } placement
         && placement.OtherCells.Any()
-        && !_node.OtherCells.HasHeardFromOtherCell;
+        && !_node.OtherCells.HasMapOfOtherCell;
 
     protected override void PreStart()
     {

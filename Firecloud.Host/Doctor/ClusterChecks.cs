@@ -1,5 +1,6 @@
 using System.Globalization;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 
 namespace Firecloud.Host.Doctor;
@@ -263,7 +264,7 @@ internal static class ClusterChecks
     private static string DescribeSpaceRemedy(NodeStatus status)
     {
         var unreachable = status.Members.Where(member => member is { Reachable: false, Votes: > 0 });
-        var remedies = unreachable.Select(member => StoreStatus.DescribePurgeRemedy(member.Address));
+        var remedies = unreachable.Select(member => FailureResults.DescribePurgeRemedy(member.Address));
         return string.Join(' ', remedies.Append(status.Store!.DescribeRemedy()));
     }
 

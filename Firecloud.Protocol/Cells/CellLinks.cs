@@ -27,7 +27,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     private long _nowMs;
     private long _nextHeartbeatMs;
     private int _rounds;
-    private bool _hasHeardFromOtherCell;
+    private bool _hasMapOfOtherCell;
 
     /// <summary>Gets the outgoing messages. The hosting actor sends them and clears the list.</summary>
     public List<(Member To, object Message)> Outbox { get; } = [];
@@ -79,7 +79,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         return new CellView(placement, others.ToDictionary(link => link.Cell, link => link.GetResponsive()))
         {
             Faults = others.ToDictionary(link => link.Cell, link => link.Fault),
-            HasHeardFromOtherCell = _hasHeardFromOtherCell,
+            HasMapOfOtherCell = _hasMapOfOtherCell,
         };
     }
 
@@ -275,9 +275,9 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             return;
         Merge(reply.Placement!.Map);
         // A single member may have missed the latest map.
-        if (_hasHeardFromOtherCell || !link.Configuration.Votes.IsQuorum(link.Verified))
+        if (_hasMapOfOtherCell || !link.Configuration.Votes.IsQuorum(link.Verified))
             return;
-        _hasHeardFromOtherCell = true;
+        _hasMapOfOtherCell = true;
         Changed?.Invoke();
     }
 

@@ -122,10 +122,6 @@ internal sealed record StoreStatus(
         : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
         : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
 
-    /// <summary>Returns the action that an operator should take if an unreachable member keeps space from being freed.</summary>
-    public static string DescribePurgeRemedy(string member) =>
-        $"Deleted keys occupy space until {member} returns. Start it, or run 'firecloud member remove {member}'.";
-
     /// <summary>Returns the action that an operator should take if the store is short of space.</summary>
     public string DescribeRemedy() =>
         MemoryLimitBytes is null

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Gateways;
@@ -100,6 +99,10 @@ internal static class FailureResults
             }
             : null;
 
+    /// <summary>Returns the action that an operator should take if an unreachable member keeps space from being freed.</summary>
+    public static string DescribePurgeRemedy(string member) =>
+        $"Deleted keys occupy space until {member} returns. Start it, or run 'firecloud member remove {member}'.";
+
     public static OperationResult DiskFull(PendingRequest pending, int votes, CellRoute route)
     {
         var requiredVotes = route.Configuration.Votes.Quorum;
@@ -111,7 +114,7 @@ internal static class FailureResults
                     ? "The key is moving to these members and cannot be read yet. "
                     : "Gets and deletes still work. "
             )
-            + string.Concat(unreachable.Select(i => StoreStatus.DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
+            + string.Concat(unreachable.Select(i => DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
             + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }

@@ -12,9 +12,9 @@ internal sealed class RangePageQueue(Action<RangePageRequest> serve) : IBulkTask
 {
     /// <summary>
     /// The maximum number of queued requests per reader, beyond which the oldest is dropped. The limit covers the number of
-    /// requests that a reader has in flight.
+    /// requests that a range reader has in flight. A stream has its own limit.
     /// </summary>
-    public const int MaxPerReader = RecordStream.MaxRounds;
+    public const int MaxPerReader = 4;
 
     private readonly List<RangePageRequest> _requests = [];
 
@@ -28,7 +28,8 @@ internal sealed class RangePageQueue(Action<RangePageRequest> serve) : IBulkTask
             _requests[index] = request;
             return;
         }
-        if (_requests.Count(IsOfSameReader) == MaxPerReader)
+        var limit = request.Content == RangePageContent.Records ? RecordStream.MaxRounds : MaxPerReader;
+        if (_requests.Count(IsOfSameReader) >= limit)
             _requests.RemoveAt(_requests.FindIndex(IsOfSameReader));
         _requests.Add(request);
 

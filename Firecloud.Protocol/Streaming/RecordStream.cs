@@ -268,7 +268,8 @@ internal sealed class RecordStream(
             CheckTimeout(round.Pages);
             Send(round.Pages, GetAskedMembers(round) - round.Pages.Counted);
         }
-        if (_unread is not null && _rounds.Count < MaxRounds)
+        var hasRoom = _leadRead is not null || _rounds.Count + GetReadAhead() < MaxRounds;
+        if (_unread is not null && hasRoom)
             RequestLeadPage(_unread);
     }
 
@@ -305,9 +306,7 @@ internal sealed class RecordStream(
 
     // Reading ahead hides a long round trip, but is wasted while members with different records cause rounds to be discarded.
     private int GetReadAhead() =>
-        _leadDelayMs > ReadAheadFraction * limits.RetryMs
-            ? Math.Min(Math.Min(MaxFollowingPages, _roundsSinceDiscard / 2), MaxRounds - 1 - _rounds.Count)
-            : 0;
+        _leadDelayMs > ReadAheadFraction * limits.RetryMs ? Math.Min(MaxFollowingPages, _roundsSinceDiscard / 2) : 0;
 
     private RangeRound CreateRound(RangePageRequest request) =>
         new(request, _epochConfiguration ?? configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };

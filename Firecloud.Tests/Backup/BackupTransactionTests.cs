@@ -71,10 +71,10 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        // Each value fills one scan page. The backup reads ahead, so several pages are needed to keep it running until the
+        // Each value fills one response. The backup reads ahead, so several are needed to keep it running until the
         // restart.
         for (var i = 0; i < 5; i++)
-            await client.PutAsync($"a{i}", new byte[10_000]);
+            await client.PutAsync($"a{i}", new byte[40_000]);
         var restart = new Interruption(async () =>
         {
             await client.PutAsync("b", "later");

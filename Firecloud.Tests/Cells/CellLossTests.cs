@@ -79,6 +79,7 @@ public sealed class CellLossTests
         Directory.Move(copy, store);
         cluster.StartNode(0);
         cluster.StartNode(1);
+        await cluster.UntilAsync(1, status => status.State == "voting");
         await cluster.UntilAsync(0, status => status.NotVotingReason?.Contains("--force", StringComparison.Ordinal) == true);
 
         Assert.Contains("Recovery continues", await cluster.Node(0).ForceRecoveryAsync(Timeout));

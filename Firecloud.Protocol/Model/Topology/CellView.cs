@@ -16,5 +16,5 @@ internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IR
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
 
     /// <summary>Gets a value indicating whether the map includes the maps of a quorum of another cell.</summary>
-    public bool HasHeardFromOtherCell { get; init; }
+    public bool HasMapOfOtherCell { get; init; }
 }

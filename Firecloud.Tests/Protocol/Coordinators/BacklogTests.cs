@@ -80,6 +80,8 @@ public class BacklogTests
     public void Bulk_write_is_delayed_only_while_it_delays_many_clients(bool areOthersBulk, int clients, int atMs, bool isDelayed)
     {
         Write(Make.Put("v") with { IsBulk = areOthersBulk }, clients, untilMs: 1000);
+        _cluster.RunUntil(500);
+        _cluster.Call(1, new Key("measured"), Make.Put("v") with { IsBulk = true });
         _cluster.RunUntil(atMs);
 
         var call = _cluster.Call(1, new Key("bulk"), Make.Put("v") with { IsBulk = true });
