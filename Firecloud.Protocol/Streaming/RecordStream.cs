@@ -268,8 +268,8 @@ internal sealed class RecordStream(
             CheckTimeout(round.Pages);
             Send(round.Pages, GetAskedMembers(round) - round.Pages.Counted);
         }
-        var hasRoom = _leadRead is not null || _rounds.Count + GetReadAhead() < MaxRounds;
-        if (_unread is not null && hasRoom)
+        var hasCapacity = _leadRead is not null || _rounds.Count + GetReadAhead() < MaxRounds;
+        if (_unread is not null && hasCapacity)
             RequestLeadPage(_unread);
     }
 
