@@ -111,19 +111,24 @@ public sealed class RocksFullDiskTests : IDisposable
         const int Keys = 30_000;
         var store = OpenWithSmallReserve();
         foreach (var batch in Enumerable.Range(0, Keys).Chunk(200))
+        {
             await WriteAsync(store, batch, valueBytes: 1000);
-        await WaitUntilAsync(() => store.GetSize().PendingCompactionBytes == 0 && !store.Poll().IsFull);
+            await WaitUntilAsync(() => !store.Poll().IsFull && IsIdle());
+        }
         using var snapshot = store.CreateSnapshot();
 
         var overwritten = 0;
         for (; !snapshot.IsDisposed; overwritten += 200)
         {
             await WriteAsync(store, Enumerable.Range(overwritten, 200), valueBytes: 1000);
-            await WaitUntilAsync(() => store.GetProperty("rocksdb.num-running-compactions") == "0");
+            await WaitUntilAsync(IsIdle);
             Assert.False(store.Poll().IsFull && !snapshot.IsDisposed);
         }
 
         Assert.InRange(overwritten, Keys / 10, Keys);
+
+        // A running compaction occupies space for a moment.
+        bool IsIdle() => store.GetProperty("rocksdb.num-running-compactions") == "0";
     }
 
     private RocksRecordStore OpenWithSmallReserve() =>
