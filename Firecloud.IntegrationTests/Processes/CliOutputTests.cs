@@ -67,7 +67,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     public async Task Status_command_prints_one_JSON_array_per_line_in_watch_mode()
     {
         // Skip the lines that report the node as unresponsive, because the first status query can time out on a busy machine.
-        var result = await cli.RunAsync("$FC status --watch --json | grep -v -m 1 silent");
+        var result = await cli.RunAsync("$FC status --watch --json | grep -v -m 1 unresponsive");
         Assert.Equal("voting", (string)JsonNode.Parse(result.Output)![0]!["state"]!);
     }
 
