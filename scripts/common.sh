@@ -157,17 +157,22 @@ data_dir() { print_line "$FIRECLOUD_STATE/data/node-$1"; }
 log_file() { print_line "$FIRECLOUD_STATE/node-$1.log"; }
 pid_file() { print_line "$FIRECLOUD_STATE/node-$1.pid"; }
 
+# is_server_process INDEX PID succeeds if the process runs the server with the given index.
+is_server_process() {
+    local command
+    if [[ -d /proc/self ]]; then
+        command="$(tr '\0' ' ' 2> /dev/null < "/proc/$2/cmdline" || true)"
+    else
+        command="$(ps -ww -o command= -p "$2" 2> /dev/null || true)"
+    fi
+    [[ "$command" == *"Firecloud.Host.dll serve --config $(config_file "$1")"* ]]
+}
+
 # Prints the process ID of a running server. Prints nothing if the server is not running or another process has reused its ID.
 pid_of() {
-    local pid command=""
+    local pid
     pid="$(cat "$(pid_file "$1")" 2> /dev/null || true)"
-    [[ "$pid" =~ ^[0-9]+$ ]] || return 0
-    if [[ -d /proc/self ]]; then
-        command="$(tr '\0' ' ' 2> /dev/null < "/proc/$pid/cmdline" || true)"
-    else
-        command="$(ps -ww -o command= -p "$pid" 2> /dev/null || true)"
-    fi
-    [[ "$command" != *"Firecloud.Host.dll serve --config $(config_file "$1")"* ]] || print_line "$pid"
+    if [[ "$pid" =~ ^[0-9]+$ ]] && is_server_process "$1" "$pid"; then print_line "$pid"; fi
 }
 
 # Runs one client command against the configured servers.

@@ -63,8 +63,11 @@ start() {
     write_config "$1"
     rotate_logs "$(log_file "$1")"
     nohup dotnet "$dll" serve --config "$(config_file "$1")" < /dev/null > "$(log_file "$1")" 2>&1 9>&- &
-    print_line $! > "$(pid_file "$1")"
+    local pid=$!
     disown
+    # The child is a copy of this shell until it calls exec. In that state, pid_of would report that the server has exited.
+    while kill -0 "$pid" 2> /dev/null && ! is_server_process "$1" "$pid"; do sleep 0.01; done
+    print_line "$pid" > "$(pid_file "$1")"
     started+=("$1")
 }
 
