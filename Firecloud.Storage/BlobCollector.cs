@@ -12,8 +12,8 @@ namespace Firecloud.Storage;
 /// <param name="db">The database.</param>
 internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
 {
-    // Less garbage than this is never worth a compaction.
-    private const long MinGarbageBytes = 16 << 20;
+    /// <summary>The size below which the garbage in blob files is never worth a compaction, in bytes.</summary>
+    public const long MinGarbageBytes = 16 << 20;
 
     private double _ageCutoff;
 

@@ -16,8 +16,6 @@ internal readonly record struct GarbageTotals(long Bytes, long BlobBytes);
 /// <param name="options">The options of the store.</param>
 internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, RocksStoreOptions options) : IDisposable
 {
-    private const long MinBlobGarbageBytes = 16 << 20;
-
     // BottommostLevelCompaction::kForceOptimized. The last level is compacted too, because obsolete rows may have reached it
     // while a snapshot kept them alive.
     private const byte IncludeLastLevel = 3;
@@ -97,7 +95,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     private bool FreesMoreThanItWrites(GarbageTotals reclaimable)
     {
         var blobBytes = reclaimable.BlobBytes - _compacted.BlobBytes;
-        if (blobBytes < MinBlobGarbageBytes || _sinceCompaction?.Elapsed < options.IdleFlushDelay)
+        if (blobBytes < BlobCollector.MinGarbageBytes || _sinceCompaction?.Elapsed < options.IdleFlushDelay)
             return false;
         return directory.GetNumericProperty("rocksdb.live-sst-files-size") <= blobBytes;
     }

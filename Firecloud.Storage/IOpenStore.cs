@@ -22,9 +22,6 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// </summary>
     ulong SyncedBatch => 0;
 
-    /// <summary>Gets the number of bytes that can still be stored before the store is full, as of the last poll.</summary>
-    long HeadroomBytes { get; }
-
     /// <summary>Gets the number of flushes and compactions that have failed since the store was opened.</summary>
     long BackgroundErrors => 0;
 

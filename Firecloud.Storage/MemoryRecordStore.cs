@@ -203,9 +203,6 @@ internal sealed class MemoryRecordStore : IOpenStore
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
-    public long HeadroomBytes => _isFull ? 0 : Math.Max(0, LimitBytes - RecordBytes);
-
-    /// <inheritdoc/>
     public DiskSpaceStatus Poll()
     {
         // Allow 50% more during recovery. Writes in flight can take the other members beyond the limit, and this store must still
@@ -213,7 +210,10 @@ internal sealed class MemoryRecordStore : IOpenStore
         var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + LimitBytes / 2;
         _isFull = RecordBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
         // Never report exhaustion, because that would block deletes, which are the only way to free memory.
-        return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes));
+        return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes))
+        {
+            HeadroomBytes = _isFull ? 0 : Math.Max(0, LimitBytes - RecordBytes),
+        };
     }
 
     /// <inheritdoc/>

@@ -160,9 +160,6 @@ internal sealed class RocksRecordStore : IOpenStore
     private RocksChanges Syncing => _syncTask.IsCompleted ? RocksChanges.None : _syncing;
 
     /// <inheritdoc/>
-    public long HeadroomBytes => _directory.Space.HeadroomBytes;
-
-    /// <inheritdoc/>
     public long BackgroundErrors => EnsureUsable(_directory).BackgroundErrors;
 
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
@@ -331,7 +328,7 @@ internal sealed class RocksRecordStore : IOpenStore
             _directory.Blobs.Poll();
             _directory.Compactor.Poll();
         }
-        return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
+        return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes) { HeadroomBytes = _directory.Space.HeadroomBytes };
     }
 
     /// <inheritdoc/>

@@ -66,7 +66,7 @@ internal sealed class DiskSpaceMonitor(
             MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
         };
         _node.Counters.Store = status;
-        _node.Counters.HeadroomBytes = store.HeadroomBytes;
+        _node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
         if (!hasChanged)
             return;
         onChanged(new DiskSpaceChanged(status.Full));

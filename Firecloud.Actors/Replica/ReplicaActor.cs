@@ -392,6 +392,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         _hasFailed = true;
         _reporter.OnStoreFailed(failure);
+        _forceRecovery.RespondIfReady(_node, _hasFailed);
         _parent.Tell(new StoreFailed(failure.Message), Self);
     }
 

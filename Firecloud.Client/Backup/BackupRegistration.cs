@@ -117,8 +117,11 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     private void Add(int index, List<RunningBackup> backups)
     {
         Remove(backups);
-        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]) { IsRestore = IsRestore });
+        backups.Add(CreateEntry(++_attempts[index]));
     }
+
+    private RunningBackup CreateEntry(int attempt) =>
+        new(Id, client.Time.UnixMs() + LifetimeMs, attempt) { IsRestore = IsRestore };
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
 
@@ -133,7 +136,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
                     + "their clocks agree."
             );
         }
-        backups.Add(new RunningBackup(Id, client.Time.UnixMs() + LifetimeMs, _attempts[index]) { IsRestore = IsRestore });
+        backups.Add(CreateEntry(_attempts[index]));
     }
 
     private async Task RenewUntilStoppedAsync()

@@ -101,7 +101,7 @@ internal static class FailureResults
 
     /// <summary>Returns the action that an operator should take if an unreachable member keeps space from being freed.</summary>
     public static string DescribePurgeRemedy(string member) =>
-        $"Deleted keys occupy space until {member} returns. Start it, or run 'firecloud member remove {member}'.";
+        $"Deleted keys occupy space until {member} returns. If it is lost, run 'firecloud member remove {member}'.";
 
     public static OperationResult DiskFull(PendingRequest pending, int votes, CellRoute route)
     {

@@ -15,6 +15,9 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
     /// <summary>Gets the status of a store whose space has not been measured.</summary>
     public static DiskSpaceStatus NoDisk { get; } = new(false, false, -1);
 
+    /// <summary>Gets the number of bytes that can still be stored before the store is full.</summary>
+    public long HeadroomBytes { get; init; }
+
     /// <summary>
     /// Returns true if garbage must be released, even if a backup needs it. The margin leaves time to reclaim the space before
     /// the store is full.
