@@ -66,21 +66,30 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
         // A pipeline that exceeds the limit on pending requests is repeated in smaller groups.
-        var responses = await client.PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
+        var responses = await PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
         foreach (var (key, increment) in keys.Zip(responses))
             Assert.Equal(increment == ":1" ? ":1" : ":0", await ExistsAsync(key));
         Assert.Contains(":1", responses);
         Assert.All(responses.Where(a => a != ":1"), a => Assert.StartsWith("-BUSY INCR: ", a, StringComparison.Ordinal));
 
+        async Task<string> ExistsAsync(string key) =>
+            (
+                await PipelineAsync([
+                    ["EXISTS", key],
+                ])
+            )[0];
+
         // A refused transaction removes its locks in the background, which can keep this small gateway full for a moment.
-        async Task<string> ExistsAsync(string key)
+        async Task<string[]> PipelineAsync(string[][] commands)
         {
             using var deadline = new CancellationTokenSource(TimeSpan.FromSeconds(10));
             while (true)
             {
-                var exists = await client.ExecuteAsync("EXISTS", key);
-                if (!exists.StartsWith("-BUSY", StringComparison.Ordinal) || deadline.IsCancellationRequested)
-                    return exists;
+                string[] replies = [.. await client.PipelineAsync(commands)];
+                if (
+                    replies.Any(reply => !reply.StartsWith("-BUSY", StringComparison.Ordinal)) || deadline.IsCancellationRequested
+                )
+                    return replies;
             }
         }
     }

@@ -15,7 +15,11 @@ namespace Firecloud.TestSupport.Clients;
 /// The result of a load run: the request count per outcome, and the highest number of search steps that the serializability
 /// checker needed for any group of keys.
 /// </summary>
-internal sealed record MixedLoadResult(int Done, int Refused, int Unknown, long MaxSteps);
+internal sealed record MixedLoadResult(int Done, int Refused, int Unknown, long MaxSteps)
+{
+    /// <summary>Gets the first error reply that a client received, or null.</summary>
+    public string? FirstError { get; init; }
+}
 
 /// <summary>Runs Redis clients that send mixed pipelines, and checks their history.</summary>
 /// <param name="getPort">Returns a node's port, or 0 if the node is down.</param>
@@ -38,6 +42,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     private volatile TaskCompletionSource _running = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile bool _isStopped;
     private Task[] _clients = [];
+    private string? _firstError;
     private long _time;
     private int _connections;
     private int _values;
@@ -62,7 +67,10 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         await ReadAllGroupsAsync();
         var maxSteps = _history.GroupBy(entry => entry.Group, entry => entry.Transaction).Max(group => Check([.. group]));
         int Count(Outcome outcome) => _history.Count(entry => entry.Transaction.Outcome == outcome);
-        return new MixedLoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), maxSteps);
+        return new MixedLoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), maxSteps)
+        {
+            FirstError = _firstError,
+        };
     }
 
     /// <summary>Lets the clients run until a number of pipelines has succeeded. The clients are idle between bursts.</summary>
@@ -208,6 +216,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
                 foreach (var (i, request) in requests.Index())
                 {
                     var reply = (await client.ReadAsync(request.Commands.Length, timeout.Token))[^1];
+                    load._firstError ??= reply.IsError ? reply.Text : null;
                     transactions[i] = Complete(transactions[i], request, reply, Interlocked.Increment(ref load._time));
                 }
                 return transactions.TrueForAll(transaction => transaction.Outcome == Outcome.Done);
