@@ -113,19 +113,31 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     /// <summary>Returns one page of the keys of a Merkle tree leaf, in byte order.</summary>
     public List<Key> GetKeys(int shard, int leaf, Key? after, int maxCount, RocksChanges syncing, RocksChanges pending)
     {
-        var changed = RocksChanges
-            .Combine(syncing, pending, key => key.Leaf == leaf && key.Shard(options.Shards) == shard)
-            .ToDictionary(c => c.Key, c => c.Stored.Record.Exists);
+        var keys = new List<Key>();
         var from = RocksLayout.KeyOf(RocksTable.Index, shard, leaf, after is { } afterKey ? afterKey.Span : default);
-        var onDisk = directory
-            .ScanKeys(RocksLayout.KeyOf(RocksTable.Index, shard, leaf), from)
-            .Select(rowKey => new Key(rowKey[RocksLayout.PrefixLength..]))
-            .Where(key => key != after && !changed.ContainsKey(key))
-            .Take(maxCount);
-        var unsynced = changed
-            .Where(c => c.Value && (after is null || Key.ByBytes.Compare(c.Key, after.Value) > 0))
-            .Select(c => c.Key);
-        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
+        foreach (var rowKey in directory.ScanKeys(RocksLayout.KeyOf(RocksTable.Index, shard, leaf), from))
+        {
+            if (keys.Count == maxCount)
+                break;
+            var key = new Key(rowKey[RocksLayout.PrefixLength..]);
+            if (key != after && !syncing.Records.ContainsKey(key) && !pending.Records.ContainsKey(key))
+                keys.Add(key);
+        }
+        var syncedKeys = keys.Count;
+        foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, IsRequested))
+        {
+            if (stored.Record.Exists)
+                keys.Add(key);
+        }
+        if (keys.Count == syncedKeys)
+            return keys;
+        keys.Sort(Key.ByBytes);
+        return keys[..Math.Min(keys.Count, maxCount)];
+
+        bool IsRequested(Key key) =>
+            key.Leaf == leaf
+            && key.Shard(options.Shards) == shard
+            && (after is null || Key.ByBytes.Compare(key, after.Value) > 0);
     }
 
     /// <summary>Checks that a key has both a record and an index row, or neither. Any thread may call this method.</summary>

@@ -280,18 +280,21 @@ internal sealed class RocksRecordStore : IOpenStore
     {
         var prefix = RocksLayout.KeyOf(RocksTable.Tombstone, shard);
         byte[] start = after is { } last ? [.. GetRow(last), 0] : prefix;
-        var found = RocksChanges
-            .Combine(_syncing, EnsureUsable(_pending), key => key.Shard(_shards) == shard)
-            .Where(change => change.Stored.Record.IsTombstone)
-            .Select(change => (Row: GetRow(change.Key), change.Key, change.Stored.Record.Version))
-            .Where(tombstone => tombstone.Row.AsSpan().SequenceCompareTo(start) >= 0)
-            .ToList();
+        var found = new List<TombstoneRow>();
+        foreach (var (key, stored) in RocksChanges.Combine(_syncing, EnsureUsable(_pending), key => key.Shard(_shards) == shard))
+        {
+            if (stored.Record.IsTombstone && GetRow(key).AsSpan().SequenceCompareTo(start) >= 0)
+                found.Add(new TombstoneRow(GetRow(key), key, stored.Record.Version));
+        }
         var onDisk = ScanTombstones(prefix, start);
         found.AddRange(
             onDisk.Where(t => !_pending.Records.ContainsKey(t.Key) && !_syncing.Records.ContainsKey(t.Key)).Take(maxCount)
         );
         found.Sort((left, right) => left.Row.AsSpan().SequenceCompareTo(right.Row));
-        return [.. found.Take(maxCount).Select(tombstone => (tombstone.Key, tombstone.Version))];
+        var page = new (Key, RecordVersion)[Math.Min(found.Count, maxCount)];
+        for (var i = 0; i < page.Length; i++)
+            page[i] = (found[i].Key, found[i].Version);
+        return page;
 
         byte[] GetRow(Key key) => RocksLayout.KeyOf(RocksTable.Tombstone, shard, key.Leaf, key.Span);
     }
@@ -442,13 +445,13 @@ internal sealed class RocksRecordStore : IOpenStore
 
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
-    private IEnumerable<(byte[] Row, Key Key, RecordVersion Version)> ScanTombstones(byte[] prefix, byte[]? from = null)
+    private IEnumerable<TombstoneRow> ScanTombstones(byte[] prefix, byte[]? from = null)
     {
         TombstoneScans++;
         foreach (var (rowKey, value) in _directory.Scan(prefix, from))
         {
             var version = _directory.Parse(rowKey, value, _members, _shards, ReadVersion);
-            yield return (rowKey, new Key(rowKey[RocksLayout.PrefixLength..]), version);
+            yield return new TombstoneRow(rowKey, new Key(rowKey[RocksLayout.PrefixLength..]), version);
         }
     }
 
@@ -562,4 +565,6 @@ internal sealed class RocksRecordStore : IOpenStore
             ? new StoreCorruptedException(message, cause)
             : new StoreFailedException(message, cause);
     }
+
+    private sealed record TombstoneRow(byte[] Row, Key Key, RecordVersion Version);
 }

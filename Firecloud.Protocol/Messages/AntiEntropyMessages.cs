@@ -35,7 +35,7 @@ internal sealed record VersionsRequest(int From, ulong Nonce, IReadOnlyList<(int
 /// <param name="Version">The version of the record.</param>
 /// <param name="Digest">A hash of the record's version and value.</param>
 /// <param name="IsTombstone">True if the record marks the key as deleted.</param>
-internal readonly record struct KeyVersion(Key Key, RecordVersion Version, ulong Digest, bool IsTombstone = false);
+internal sealed record KeyVersion(Key Key, RecordVersion Version, ulong Digest, bool IsTombstone = false);
 
 /// <summary>
 /// Contains the keys and versions in the requested Merkle tree leaves, up to the message size limit. A leaf that is too large for

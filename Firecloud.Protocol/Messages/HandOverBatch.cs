@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Messages;
 /// The ballot that the sender intends to use. A ballot of a later epoch asks the receiver to hold the shard's requests until it
 /// has installed that epoch.
 /// </param>
-internal readonly record struct HandOverClaim(int Shard, Ballot Ballot);
+internal sealed record HandOverClaim(int Shard, Ballot Ballot);
 
 /// <summary>The steps of shard hand-overs that one coordinator sends to another.</summary>
 /// <param name="From">The sender's member index.</param>

@@ -209,10 +209,10 @@ internal sealed class AntiEntropy(
         }
         // Each response starts at a different shard, so that a shard that cannot be repaired does not block the others.
         var start = differing.Count <= MaxShards ? 0 : (int)(request.Nonce % (ulong)differing.Count);
-        var selectedShards = Enumerable
-            .Range(0, Math.Min(MaxShards, differing.Count))
-            .Select(i => differing[(start + i) % differing.Count]);
-        return new TreeResponse(self, request.Nonce, differing.Count, [.. selectedShards.Select(GetLeafHashes)]);
+        var shards = new ShardLeaves[Math.Min(MaxShards, differing.Count)];
+        for (var i = 0; i < shards.Length; i++)
+            shards[i] = GetLeafHashes(differing[(start + i) % differing.Count]);
+        return new TreeResponse(self, request.Nonce, differing.Count, shards);
     }
 
     public VersionsResponse OnRequest(VersionsRequest request)
@@ -272,7 +272,7 @@ internal sealed class AntiEntropy(
         if (!IsCurrent(response.From, response.Nonce))
             return;
         _differingShards[response.From] = response.DifferingShardCount;
-        var leaves = response.Shards.SelectMany(FindDifferingLeaves).Take(MaxLeaves).ToArray();
+        var leaves = FindDifferingLeaves(response);
         // Shuffle the leaves, because the next response may cover only the first ones, and those must be an unbiased sample.
         random.Shuffle(leaves);
         if (leaves.Length == 0)
@@ -474,12 +474,17 @@ internal sealed class AntiEntropy(
         return new ShardLeaves(shard, hashes);
     }
 
-    private IEnumerable<(int Shard, int Leaf)> FindDifferingLeaves(ShardLeaves remote)
+    private (int Shard, int Leaf)[] FindDifferingLeaves(TreeResponse response)
     {
-        for (var leaf = 0; leaf < remote.Hashes.Count && leaf < MerkleTree.LeafCount; leaf++)
+        var leaves = new List<(int Shard, int Leaf)>();
+        foreach (var remote in response.Shards)
         {
-            if (store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
-                yield return (remote.Shard, leaf);
+            for (var leaf = 0; leaf < remote.Hashes.Count && leaf < MerkleTree.LeafCount; leaf++)
+            {
+                if (leaves.Count < MaxLeaves && store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
+                    leaves.Add((remote.Shard, leaf));
+            }
         }
+        return [.. leaves];
     }
 }

@@ -10,11 +10,14 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
+/// <summary>A request that waits for the end of a hand-over.</summary>
+internal sealed record HeldRequest(Request Request, IRequestOrigin Origin);
+
 /// <summary>Tracks the shards that a coordinator is waiting for or is giving up.</summary>
 internal sealed class HandOverTable(ProposerContext context)
 {
     private readonly Dictionary<int, HandOver> _byShard = [];
-    private readonly Dictionary<int, (List<HandOverClaim> Claims, List<int> Releases)> _outbox = [];
+    private readonly Dictionary<int, Outgoing> _outbox = [];
 
     public bool IsIdle => _byShard.Count == 0 && _outbox.Count == 0;
 
@@ -24,7 +27,7 @@ internal sealed class HandOverTable(ProposerContext context)
     public bool Contains(int shard) => _byShard.Count > 0 && _byShard.ContainsKey(shard);
 
     /// <summary>Holds a request until the hand-over of its shard has ended.</summary>
-    public void Hold(int shard, Request request, IRequestOrigin origin) => _byShard[shard].Held.Add((request, origin));
+    public void Hold(int shard, Request request, IRequestOrigin origin) => _byShard[shard].Held.Add(new(request, origin));
 
     /// <summary>Claims a shard that this coordinator does not own.</summary>
     /// <returns>False if no responding member holds the shard, so that the coordinator may take it immediately.</returns>
@@ -67,7 +70,7 @@ internal sealed class HandOverTable(ProposerContext context)
     }
 
     /// <summary>Advances all hand-overs, and returns the held requests of those that have ended.</summary>
-    public IReadOnlyList<(Request Request, IRequestOrigin Origin)> TakeResumed()
+    public IReadOnlyList<HeldRequest> TakeResumed()
     {
         if (_byShard.Count == 0)
             return [];
@@ -77,19 +80,19 @@ internal sealed class HandOverTable(ProposerContext context)
     }
 
     /// <summary>Returns all held requests, because the epoch has ended.</summary>
-    public IEnumerable<(Request Request, IRequestOrigin Origin)> GetHeld() => _byShard.Values.SelectMany(each => each.Held);
+    public IEnumerable<HeldRequest> GetHeld() => _byShard.Values.SelectMany(each => each.Held);
 
     /// <summary>Removes and returns the messages for other coordinators.</summary>
     public (int Member, HandOverBatch Batch)[] TakeMessages()
     {
         if (_outbox.Count == 0)
             return [];
-        var messages = _outbox.Select(each =>
-            (each.Key, new HandOverBatch(context.Self, each.Value.Claims, each.Value.Releases))
-        );
-        (int, HandOverBatch)[] taken = [.. messages];
+        var messages = new (int, HandOverBatch)[_outbox.Count];
+        var count = 0;
+        foreach (var (member, outgoing) in _outbox)
+            messages[count++] = (member, new HandOverBatch(context.Self, outgoing.Claims, outgoing.Releases));
         _outbox.Clear();
-        return taken;
+        return messages;
     }
 
     private MemberSet OtherRespondingMembers => context.Reachability.Responding.Without(context.Self);
@@ -137,15 +140,17 @@ internal sealed class HandOverTable(ProposerContext context)
         return handOver;
     }
 
-    private (List<HandOverClaim> Claims, List<int> Releases) GetOutbox(int member)
+    private Outgoing GetOutbox(int member)
     {
-        _outbox.TryAdd(member, ([], []));
+        _outbox.TryAdd(member, new Outgoing([], []));
         return _outbox[member];
     }
 
+    private sealed record Outgoing(List<HandOverClaim> Claims, List<int> Releases);
+
     private sealed record HandOver(ShardOwner Owner, long DeadlineMs)
     {
-        public List<(Request Request, IRequestOrigin Origin)> Held { get; } = [];
+        public List<HeldRequest> Held { get; } = [];
 
         // The members that have not responded to this coordinator's claim, and the ballot that was claimed from them.
         public MemberSet Awaited { get; set; }

@@ -40,9 +40,14 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     /// </summary>
     public List<Announcement> TakeAnnouncements()
     {
-        var list = _toAnnounce.Where(o => o.IsOwner).Select(o => new Announcement(o.Shard, o.Ballot, o.NewestChosen)).ToList();
+        var announcements = new List<Announcement>();
+        foreach (var owner in _toAnnounce)
+        {
+            if (owner.IsOwner)
+                announcements.Add(new Announcement(owner.Shard, owner.Ballot, owner.NewestChosen));
+        }
         _toAnnounce.Clear();
-        return list;
+        return announcements;
     }
 
     /// <summary>
