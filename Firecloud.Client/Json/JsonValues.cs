@@ -6,27 +6,26 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Firecloud.Client.Json;
 
-/// <summary>Converts values to and from JSON, with the defaults of ASP.NET Core.</summary>
+/// <summary>Converts values to and from JSON with the caller's contract, or with the web defaults if there is none.</summary>
 internal static class JsonValues
 {
     public const string UsesReflection = "This overload uses reflection. Use the overload that takes a JsonTypeInfo instead.";
 
-    private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> AdaptedOptions = [];
     private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> UpdateOptions = [];
 
     public static byte[] Serialize<T>(T value, JsonTypeInfo<T> type) =>
         FindMistake(value) is { } mistake
             ? throw new ArgumentException($"{mistake} Nothing was written.", nameof(value))
-            : JsonSerializer.SerializeToUtf8Bytes(value, Adapt(type));
+            : JsonSerializer.SerializeToUtf8Bytes(value, type);
 
-    public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type, bool isForUpdate = false) =>
+    public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
         entry is null ? null
         : entry.Type != EntryType.String
             ? throw new FirecloudRefusedException(
                 RefusalReason.WrongType,
                 $"The key has the type {entry.Type} instead of a JSON string. Read it with GetAsync."
             )
-        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, Adapt(type, isForUpdate))!, entry.Version)
+        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version)
         {
             ExpiresAt = entry.ExpiresAt,
         };
@@ -39,7 +38,7 @@ internal static class JsonValues
     {
         try
         {
-            return Deserialize(entry, type, isForUpdate: true) is { } current ? current.Value : default;
+            return Deserialize(entry, RejectUnknownProperties(type)) is { } current ? current.Value : default;
         }
         catch (JsonException e)
         {
@@ -72,44 +71,16 @@ internal static class JsonValues
             : null;
     }
 
-    // Resolves the type metadata again with options that guard against data loss. Hand-built metadata has no resolver to recreate
-    // it, so it is returned unchanged.
-    private static JsonTypeInfo<T> Adapt<T>(JsonTypeInfo<T> type, bool isForUpdate = false)
-    {
-        ArgumentNullException.ThrowIfNull(type);
-        return type.Options.IsReadOnly && type.Options.TryGetTypeInfo(typeof(T), out var resolved) && resolved == type
-            ? (JsonTypeInfo<T>)
-                (isForUpdate ? UpdateOptions : AdaptedOptions)
-                    .GetOrAdd(type.Options, AdaptOptions, isForUpdate)
-                    .GetTypeInfo(typeof(T))
+    // Hand-built metadata has no resolver that could recreate it with other options, so it is returned unchanged.
+    private static JsonTypeInfo<T> RejectUnknownProperties<T>(JsonTypeInfo<T> type) =>
+        type.Options.IsReadOnly && type.Options.TryGetTypeInfo(typeof(T), out var resolved) && resolved == type
+            ? (JsonTypeInfo<T>)UpdateOptions.GetOrAdd(type.Options, CreateUpdateOptions).GetTypeInfo(typeof(T))
             : type;
-    }
 
-    private static JsonSerializerOptions AdaptOptions(JsonSerializerOptions options, bool isForUpdate)
+    private static JsonSerializerOptions CreateUpdateOptions(JsonSerializerOptions options)
     {
-        var adapted = new JsonSerializerOptions(options)
-        {
-            UnmappedMemberHandling = isForUpdate ? JsonUnmappedMemberHandling.Disallow : options.UnmappedMemberHandling,
-            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(type =>
-                JsonContracts.PreventDataLoss(type, hasAllMetadata: RuntimeFeature.IsDynamicCodeSupported)
-            ),
-        };
-        // Default a source-generated context to camelCase, or it would ignore the properties that the reflection overloads write.
-        if (
-            options
-                is {
-                    PropertyNamingPolicy: null,
-                    PropertyNameCaseInsensitive: false,
-                    TypeInfoResolver: JsonSerializerContext context
-                }
-            && context.Options == options
-        )
-        {
-            adapted.PropertyNamingPolicy = JsonNamingPolicy.CamelCase;
-            adapted.PropertyNameCaseInsensitive = true;
-            adapted.NumberHandling |= JsonNumberHandling.AllowReadingFromString;
-        }
-        adapted.MakeReadOnly(); // Only read-only options cache their metadata.
-        return adapted;
+        var strict = new JsonSerializerOptions(options) { UnmappedMemberHandling = JsonUnmappedMemberHandling.Disallow };
+        strict.MakeReadOnly(); // Only read-only options cache their metadata.
+        return strict;
     }
 }

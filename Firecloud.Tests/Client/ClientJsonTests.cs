@@ -1,8 +1,8 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
+using CsCheck;
 using Firecloud.Client;
-using Firecloud.Client.Json;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -22,6 +22,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         Assert.Null(await _client.GetJsonAsync(_key, OrderContext.Default.Order));
         var version = await _client.PutJsonAsync(_key, Tea, OrderContext.Default.Order);
         Assert.Equal(new JsonEntry<Order>(Tea, version), await _client.GetJsonAsync(_key, OrderContext.Default.Order));
+        Assert.Equal("""{"Product":"tea","Count":3}""", (await _client.GetAsync(_key))!.Text);
         Assert.Equal(new JsonEntry<Order>(Tea, version), await _client.GetJsonAsync<Order>(_key));
     }
 
@@ -69,130 +70,43 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Json_operations_reject_a_type_with_only_fields_at_any_depth_unless_fields_are_included()
+    public async Task Json_operations_agree_with_the_serializer_for_generated_values_and_contracts()
     {
-        List<(int, int)> pairs = [(1, 2)];
-        Func<Task>[] writes =
-        [
-            () => _client.PutJsonAsync(_key, pairs),
-            () => _client.PutJsonAsync(_key, pairs, OrderContext.Default.Pairs),
-            () => _client.PutJsonAsync(_key, pairs, options: JsonSerializerOptions.Default),
-            () => _client.PutJsonAsync<(int, int)?>(_key, (1, 2)),
-            () => _client.PutJsonAsync(_key, new { Position = System.Numerics.Vector2.One }),
-            () => _client.PutJsonAsync(_key, new Dictionary<string, object> { ["pair"] = (1, 2) }),
-            () => _client.UpdateJsonAsync<List<(int, int)>>(_key, _ => pairs),
-        ];
-        foreach (var write in writes)
-            Assert.Contains(
-                "IncludeFields",
-                (await Assert.ThrowsAsync<NotSupportedException>(write)).Message,
-                StringComparison.Ordinal
-            );
-        Assert.Null(await _client.GetAsync(_key));
+        var contracts = Gen.OneOfConst(
+            JsonSerializerOptions.Web,
+            JsonSerializerOptions.Default,
+            OrderContext.Default.Options,
+            new JsonSerializerOptions(JsonSerializerOptions.Web) { IncludeFields = true },
+            new JsonSerializerOptions(JsonSerializerOptions.Default) { PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower }
+        );
+        var carts = Gen.Select(Gen.String.AlphaNumeric, Gen.Int.Array[0, 4], Cart.Create);
+        await Gen.Select(carts, contracts, contracts).SampleAsync(CheckAsync, iter: 200, threads: 1);
 
-        var options = new JsonSerializerOptions { IncludeFields = true };
-        await _client.PutJsonAsync(_key, pairs, options: options);
-        Assert.Equal(pairs, (await _client.GetJsonAsync<List<(int, int)>>(_key, options))!.Value);
-        await Assert.ThrowsAsync<NotSupportedException>(() => _client.GetJsonAsync<List<(int, int)>>(_key));
+        async Task CheckAsync(Cart cart, JsonSerializerOptions writer, JsonSerializerOptions reader)
+        {
+            var json = JsonSerializer.Serialize(cart, writer);
+            await _client.PutJsonAsync(_key, cart, (JsonTypeInfo<Cart>)writer.GetTypeInfo(typeof(Cart)));
+            Assert.Equal(json, (await _client.GetAsync(_key))!.Text);
+
+            var read = await _client.GetJsonAsync<Cart>(_key, reader);
+            Assert.Equal(JsonSerializer.Deserialize<Cart>(json, reader)!.Describe(), read!.Value.Describe());
+
+            await _client.UpdateJsonAsync<Cart>(_key, stored => stored!, writer);
+            var rewritten = JsonSerializer.Serialize(JsonSerializer.Deserialize<Cart>(json, writer), writer);
+            Assert.Equal(rewritten, (await _client.GetAsync(_key))!.Text);
+        }
     }
 
     [Fact]
-    public async Task UpdateJson_keeps_the_properties_that_have_no_public_setter()
-    {
-        const string Json = """{"items":["tea"],"total":9,"size":{"value":4},"count":1,"note":"n"}""";
-        await _client.PutAsync(_key, Json);
-        await _client.UpdateJsonAsync<Cart>(_key, cart => cart!);
-        Assert.Equal(Json, (await _client.GetAsync(_key))!.Text);
-        await _client.UpdateJsonAsync(_key, cart => cart!, OrderContext.Default.Cart);
-        Assert.Equal(Json, (await _client.GetAsync(_key))!.Text);
-    }
-
-    [Fact]
-    public async Task PutJson_rejects_a_value_that_would_be_read_back_differently()
-    {
-        var preserving = new JsonSerializerOptions { ReferenceHandler = ReferenceHandler.Preserve };
-        (string Reason, Func<Task> Write)[] cases =
-        [
-            ("field Amount", () => _client.PutJsonAsync(_key, new Mixed())),
-            ("field Amount", () => _client.PutJsonAsync(_key, new Mixed(), OrderContext.Default.Mixed)),
-            ("property Lines", () => _client.PutJsonAsync(_key, new Invoice())),
-            ("property Lines", () => _client.PutJsonAsync(_key, new Receipt())),
-            ("property Total", () => _client.PutJsonAsync(_key, new[] { new Tally().Add(5) })),
-            ("property Total", () => _client.UpdateJsonAsync(_key, _ => new Tally().Add(5), OrderContext.Default.Tally)),
-            ("field _sign", () => _client.PutJsonAsync(_key, System.Numerics.BigInteger.One)),
-            ("property Total", () => _client.PutJsonAsync(_key, new Tally().Add(5), options: preserving)),
-            ("property Total", () => _client.PutJsonAsync(_key, new NotifiedTally())),
-            ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
-            ("so Balance is", () => _client.PutJsonAsync(_key, new Ledger())),
-            ("not Total", () => _client.PutJsonAsync(_key, new ResultPage())),
-            ("not Total", () => _client.PutJsonAsync<List<int>>(_key, new ResultPage())),
-            ("not Total", () => _client.PutJsonAsync<IReadOnlyList<int>>(_key, new ResultPage())),
-            ("invalid JSON", () => _client.PutJsonAsync(_key, new Extended())),
-            ("not Capacity", () => _client.PutJsonAsync(_key, new Course())),
-            ("property Others", () => _client.PutJsonAsync(_key, new Populated())),
-            ("Only the elements", () => _client.PutJsonAsync(_key, new Newtonsoft.Json.Linq.JObject { ["a"] = 1 })),
-            ("Use a dictionary", () => _client.PutJsonAsync(_key, Enumerable.Range(0, 3).GroupBy(n => n % 2).ToList())),
-            ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
-        ];
-        foreach (var (reason, write) in cases)
-            Assert.Contains(reason, (await Assert.ThrowsAsync<NotSupportedException>(write)).Message, StringComparison.Ordinal);
-        Assert.Null(await _client.GetAsync(_key));
-        await _client.PutJsonAsync(_key, new { Pair = KeyValuePair.Create(1, 2), Size = (Size?)new Size(3) });
-        Assert.Equal("""{"pair":{"key":1,"value":2},"size":{"value":3}}""", (await _client.GetAsync(_key))!.Text);
-    }
-
-    [Fact]
-    public async Task PutJson_accepts_computed_properties_of_a_type_whose_private_fields_are_ignored()
-    {
-        await _client.PutJsonAsync(_key, new Person { Name = "Ada" });
-        Assert.Equal(3, (await _client.GetJsonAsync<Person>(_key))!.Value.Length);
-    }
-
-    [Fact]
-    public async Task PutJson_stores_a_value_that_can_be_serialized_only_once()
-    {
-        var seen = new HashSet<int>();
-        await _client.PutJsonAsync(_key, new Feed { Items = Enumerable.Range(1, 2).Where(seen.Add) });
-        Assert.Equal("""{"items":[1,2],"isSet":true}""", (await _client.GetAsync(_key))!.Text);
-
-        var draft = new Draft();
-        await _client.PutJsonAsync(_key, draft);
-        Assert.Equal(1, draft.Revision);
-    }
-
-    [Fact]
-    public async Task Json_operations_drop_a_stored_property_only_if_the_type_permits_it()
+    public async Task UpdateJson_drops_a_stored_property_only_if_the_type_permits_it()
     {
         await _client.PutAsync(_key, """{"count":1,"total":5}""");
-        await Assert.ThrowsAsync<NotSupportedException>(() => _client.GetJsonAsync<Tally>(_key));
         var error = await Assert.ThrowsAsync<NotSupportedException>(() => _client.UpdateJsonAsync<Order>(_key, order => order!));
         Assert.Contains("$.total", error.Message, StringComparison.Ordinal);
         await _client.UpdateJsonAsync<Keeping>(_key, value => value! with { Count = 2 });
         Assert.Equal("""{"count":2,"total":5}""", (await _client.GetAsync(_key))!.Text);
         await _client.UpdateJsonAsync<Dropping>(_key, value => value!);
         Assert.Equal("""{"count":2}""", (await _client.GetAsync(_key))!.Text);
-    }
-
-    [Fact]
-    public void JsonContracts_reject_the_values_that_they_cannot_check_with_Native_AOT()
-    {
-        var resolver = new DefaultJsonTypeInfoResolver
-        {
-            Modifiers = { type => JsonContracts.PreventDataLoss(type, hasAllMetadata: false) },
-        };
-        var options = new JsonSerializerOptions { TypeInfoResolver = resolver };
-        Assert.NotEmpty(JsonSerializer.Serialize(Tea, options.GetTypeInfo(typeof(Order))));
-        Assert.Throws<NotSupportedException>(() => JsonSerializer.Serialize(new Login(), options.GetTypeInfo(typeof(Login))));
-        Assert.Throws<NotSupportedException>(() =>
-            JsonSerializer.Serialize(new NotifiedTally(), options.GetTypeInfo(typeof(IJsonOnSerializing)))
-        );
-    }
-
-    [Fact]
-    public async Task PutJson_does_not_treat_an_event_as_hidden_state()
-    {
-        await _client.PutJsonAsync(_key, new Login { Password = "secret" });
-        Assert.Equal("""{"hasPassword":true}""", (await _client.GetAsync(_key))!.Text);
     }
 
     [Fact]
@@ -207,160 +121,54 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         public int Balance { get; set; } = deposit;
     }
 
-    internal sealed class Ledger
-    {
-        internal int Balance { get; set; }
-    }
-
-    internal sealed class ResultPage : List<int>
-    {
-        public int Total { get; set; }
-    }
-
-    internal sealed class Course : System.Collections.ObjectModel.Collection<string>
-    {
-        public int Capacity { get; set; }
-    }
-
-    [JsonObjectCreationHandling(JsonObjectCreationHandling.Populate)]
-    internal sealed class Populated
-    {
-        private readonly Dictionary<string, object> _others = [];
-
-        [JsonExtensionData]
-        public IDictionary<string, object> Others => _others;
-    }
-
-    internal sealed class Extended
-    {
-        [JsonExtensionData]
-        public System.Text.Json.Nodes.JsonObject Others { get; set; } = [];
-    }
-
-    internal class Feed
-    {
-        [JsonIgnore]
-        private bool? _cached;
-
-        public IEnumerable<int>? Items { get; init; }
-
-        public bool IsSet => _cached ??= Items is not null;
-    }
-
-    internal sealed class Draft : Feed, IJsonOnSerializing
-    {
-        public int Revision { get; set; }
-
-        public void OnSerializing() => Revision++;
-    }
-
-    internal sealed class Login
-    {
-        public event EventHandler? Changed;
-
-        [JsonIgnore]
-        public string? Password { get; init; }
-
-        public bool HasPassword => Password is not null;
-
-        public void Notify() => Changed?.Invoke(this, EventArgs.Empty);
-    }
-
-    internal sealed class NotifiedTally : Tally, IJsonOnSerializing
-    {
-        public void OnSerializing() => Add(1);
-    }
-
     [JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Skip)]
     internal sealed record Dropping(int Count);
 
     internal sealed record Keeping(int Count)
     {
         [JsonExtensionData]
-        public Dictionary<string, object> Others { get; } = [];
+        public Dictionary<string, object> Others { get; init; } = [];
     }
 
-    internal class Tally
+    /// <summary>Has one member of each kind that the serializer treats differently.</summary>
+    internal sealed class Cart
     {
-        private int _sum;
+        private readonly List<int> _prices = [];
 
-        public int Total => _sum;
+        public string OwnerName { get; set; } = "";
 
-        public Tally Add(int amount)
+        public int Discount { get; private set; }
+
+        public bool IsAdmin { get; }
+
+        public int Total => _prices.Sum();
+
+        public (int Count, int First) Summary { get; set; }
+
+        public Stack<int> History { get; set; } = [];
+
+        public Order? Last { get; set; }
+
+        public static Cart Create(string name, int[] numbers)
         {
-            _sum += amount;
-            return this;
+            var cart = new Cart
+            {
+                OwnerName = name,
+                Discount = name.Length,
+                Summary = (numbers.Length, numbers.FirstOrDefault()),
+                History = new Stack<int>(numbers),
+                Last = numbers is [.., var last] ? new Order(name, last) : null,
+            };
+            cart._prices.Add(name.Length);
+            return cart;
         }
-    }
 
-    internal sealed class Person
-    {
-        private static int _clock;
-
-        [JsonIgnore]
-        private int? _cached;
-
-        public string Name { get; init; } = "";
-
-        public int Length => _cached ??= Name.Length;
-
-        public int Age => Length + ++_clock;
-    }
-
-    internal class Cart
-    {
-        [JsonInclude]
-        public string Note = "";
-
-        [JsonIgnore]
-        public int Cached = 1;
-
-        public List<string> Items { get; } = ["default"];
-
-        public int Total { get; private set; }
-
-        public Size Size { get; set; }
-
-        public int Count => Items.Count;
-    }
-
-    internal sealed class GiftCart : Cart
-    {
-        public string Recipient { get; set; } = "Ada";
-    }
-
-    internal readonly struct Size(int value)
-    {
-        public int Value { get; } = value;
-    }
-
-    internal sealed class Mixed
-    {
-        public int Amount = 5;
-
-        public int Id { get; set; }
-    }
-
-    internal sealed class Invoice
-    {
-        private readonly List<string> _lines = ["tea"];
-
-        public IReadOnlyList<string> Lines => _lines;
-    }
-
-    internal sealed class Receipt
-    {
-        private readonly List<string> _rows = ["tea"];
-
-        public IReadOnlyList<string> Lines => _rows;
+        public string Describe() => $"{OwnerName} {Discount} {IsAdmin} {Total} {Summary} {string.Join(',', History)} {Last}";
     }
 
     internal sealed record Order(string Product, int Count);
 
-    [JsonSerializable(typeof(List<(int, int)>), TypeInfoPropertyName = "Pairs")]
     [JsonSerializable(typeof(Order))]
     [JsonSerializable(typeof(Cart))]
-    [JsonSerializable(typeof(Mixed))]
-    [JsonSerializable(typeof(Tally))]
     internal sealed partial class OrderContext : JsonSerializerContext;
 }
