@@ -1,9 +1,4 @@
-// The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
-// provides reliability and ordering, and UdpNode owns the socket and the threads.
-//
-// Listen and Associate never throw synchronously and never hang. They return a faulted task with an actionable message. During a
-// network partition, associations stay open and new messages are dropped, so that Akka quarantines no peer and communication
-// resumes as soon as the partition heals.
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using System.Reflection;
@@ -21,6 +16,12 @@ using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
+// The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
+// provides reliability and ordering, and UdpNode owns the socket and the threads.
+//
+// Listen and Associate never throw synchronously and never hang. They return a faulted task with an actionable message. During a
+// network partition, associations stay open and new messages are dropped, so that Akka quarantines no peer and communication
+// resumes as soon as the partition heals.
 
 namespace Firecloud.Transport;
 
@@ -114,6 +115,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// forge the sender address of a message.
     /// </param>
     /// <returns>The identity, or null if the peer has no session or if peers with different secrets claim the address.</returns>
+    [Experimental("FIRECLOUD001")]
     public static PeerIdentity? FindPeer(ActorSystem system, Address address)
     {
         ArgumentNullException.ThrowIfNull(system);

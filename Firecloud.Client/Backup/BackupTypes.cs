@@ -81,7 +81,7 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
 /// <param name="Epoch">The configuration epoch of the source cluster.</param>
 /// <param name="Shards">The number of shards of the source cluster.</param>
 /// <param name="Members">The members of the source cluster, each with its address (host:port) and its number of votes.</param>
-public sealed record BackupHeader(
+internal sealed record BackupHeader(
     ulong ClusterId,
     DateTimeOffset Begun,
     uint Epoch,
@@ -112,7 +112,7 @@ public sealed record BackupHeader(
 /// An upper bound on the Paxos round number of every write that was made in <paramref name="HighestEpoch"/> before the backup
 /// started.
 /// </param>
-public sealed record BackupSummary(
+internal sealed record BackupSummary(
     string File,
     BackupHeader Header,
     DateTimeOffset Ended,
@@ -131,7 +131,7 @@ public sealed record BackupSummary(
 }
 
 /// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>
-public sealed class BackupFileException : Exception
+internal sealed class BackupFileException : Exception
 {
     /// <summary>Initializes a new instance of the <see cref="BackupFileException"/> class.</summary>
     public BackupFileException() { }

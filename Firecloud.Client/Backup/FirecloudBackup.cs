@@ -10,7 +10,7 @@ namespace Firecloud.Client.Backup;
 /// If the cluster uses secrets, the client must be configured with the members' secret. Other clients can continue to read and
 /// write during a backup or restore.
 /// </remarks>
-public static class FirecloudBackup
+internal static class FirecloudBackup
 {
     private const int MaxSnapshots = 3;
 

@@ -12,7 +12,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client.Backup;
 
 /// <summary>Exports and imports keys in the JSON Lines format, which has one JSON object per line.</summary>
-public static class FirecloudLines
+internal static class FirecloudLines
 {
     private const string ExpiryName = "expiresAtMs";
     private const string LeaseName = "leaseMs";
@@ -468,7 +468,7 @@ public static class FirecloudLines
 /// <summary>Thrown when a line of an import is invalid.</summary>
 /// <param name="line">The one-based number of the invalid line.</param>
 /// <param name="reason">The reason why the line is invalid.</param>
-public sealed class ImportLineException(long line, string reason) : Exception($"Line {line}: {reason}")
+internal sealed class ImportLineException(long line, string reason) : Exception($"Line {line}: {reason}")
 {
     /// <summary>Gets the one-based number of the invalid line.</summary>
     public long Line { get; } = line;

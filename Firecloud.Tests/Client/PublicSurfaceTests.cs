@@ -1,5 +1,10 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using Firecloud.Client;
+using Firecloud.TestSupport.Processes;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -36,6 +41,24 @@ public sealed class PublicSurfaceTests
                     $"{m.Name}({string.Join(", ", m.GetParameters().Select(p => $"{p} {p.IsOptional} {p.DefaultValue}"))})"
                 )
                 .Order(StringComparer.Ordinal);
+    }
+
+    [Fact]
+    public void Public_API_is_in_one_namespace_and_excludes_the_backup_types() =>
+        Assert.All(Library.GetExportedTypes(), type => Assert.Equal("Firecloud.Client", type.Namespace));
+
+    [Fact]
+    public void Extension_points_of_the_transport_are_experimental()
+    {
+        MemberInfo[] members = [typeof(Frame), typeof(PeerIdentity), typeof(UdpTransport).GetMethod("FindPeer")!];
+        Assert.All(members, member => Assert.True(member.IsDefined(typeof(ExperimentalAttribute))));
+    }
+
+    [Fact]
+    public void Changelog_names_the_oldest_supported_client_of_the_latest_release()
+    {
+        var releases = File.ReadAllText(Path.Combine(Command.Root, "CHANGELOG.md")).Split("\n## ");
+        Assert.Matches(@"The oldest supported \.NET client is \d+\.\d+\.\d+", releases[1]);
     }
 
     [Fact]

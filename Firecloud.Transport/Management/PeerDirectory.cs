@@ -1,8 +1,9 @@
-// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 using System.Collections.Concurrent;
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
+// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 
 namespace Firecloud.Transport.Management;
 
@@ -16,6 +17,7 @@ namespace Firecloud.Transport.Management;
 /// The name of the peer's secret in client-secrets, or "clients" for an unnamed secret. The value is null if the peer
 /// authenticated with the member secret or if no secrets are configured.
 /// </param>
+[Experimental("FIRECLOUD001")]
 public sealed record PeerIdentity(Address Address, int Member, string? Client)
 {
     /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>

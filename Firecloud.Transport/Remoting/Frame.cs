@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 
 namespace Firecloud.Transport.Remoting;
@@ -7,6 +8,7 @@ namespace Firecloud.Transport.Remoting;
 /// An encoded message that is sent through Akka.Remote. The bytes must not be modified after the frame is sent.
 /// </summary>
 /// <param name="Bytes">The encoded message, which is opaque to the transport.</param>
+[Experimental("FIRECLOUD001")]
 public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 {
     private ReadOnlyMemory<byte> _bytes = Bytes;
