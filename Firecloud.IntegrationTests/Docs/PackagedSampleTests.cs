@@ -186,6 +186,14 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
             Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), app.Log);
     }
 
+    [Fact]
+    public async Task Shop_sample_includes_no_storage_engine()
+    {
+        var output = Path.GetDirectoryName(await samples.BuildAsync("shop"))!;
+        var files = Directory.GetFiles(output, "*", SearchOption.AllDirectories).Select(Path.GetFileName);
+        Assert.DoesNotContain(files, name => name!.Contains("rocksdb", StringComparison.OrdinalIgnoreCase));
+    }
+
     // The package must not depend on the Ceen.Httpd version that this repository pins, because that version would break
     // applications that start Akka.Management themselves.
     [Fact]

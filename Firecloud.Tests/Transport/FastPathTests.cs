@@ -28,6 +28,7 @@ public sealed class FastPathTests
     [InlineData("Firecloud.Actors")]
     [InlineData("integrations/Firecloud.Extensions")]
     [InlineData("integrations/Firecloud.Akka.Hosting")]
+    [InlineData("integrations/Firecloud.Akka.Node")]
     [InlineData("integrations/Firecloud.Testing")]
     [InlineData("Firecloud.Server")]
     public void Akka_dependency_range_allows_only_patch_releases_of_the_tested_version(string project)

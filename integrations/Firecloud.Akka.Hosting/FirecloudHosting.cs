@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Hosting;
-using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Transport.Settings;
@@ -20,7 +19,7 @@ public static class FirecloudHosting
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="nodes">
     /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically. An empty list
-    /// selects the node that <see cref="WithFirecloudNode"/> adds.
+    /// selects the node that <c>WithFirecloudNode</c> adds.
     /// </param>
     /// <param name="options">
     /// The client options, or null to use the defaults. By default, the client logs to the application's logger factory.
@@ -76,45 +75,11 @@ public static class FirecloudHosting
     }
 
     /// <summary>
-    /// Runs a Firecloud node in this process and makes it the target of the actor system's client. The node has an actor system
-    /// of its own, so the application's remoting, cluster and logging settings are not changed.
-    /// </summary>
-    /// <remarks>
-    /// The node stops after the application's actors. If the node stops first, the application shuts down. An invalid setting,
-    /// or a port or data directory that is in use, fails the start of the host.
-    /// </remarks>
-    /// <param name="builder">The builder of the actor system.</param>
-    /// <param name="settings">
-    /// The node's settings as HOCON (see docs/reference/configuration.md). The <c>firecloud</c> section of the application's
-    /// configuration provides the settings that are missing here.
-    /// </param>
-    /// <param name="lease">The settings of <see cref="FirecloudLease"/>, or null to use the defaults.</param>
-    /// <exception cref="ArgumentException">The settings are null, or a lease timeout is invalid.</exception>
-    /// <exception cref="ConfigurationException">The settings are not valid HOCON.</exception>
-    public static AkkaConfigurationBuilder WithFirecloudNode(
-        this AkkaConfigurationBuilder builder,
-        string settings,
-        FirecloudLeaseOption? lease = null
-    )
-    {
-        ArgumentNullException.ThrowIfNull(builder);
-        ArgumentNullException.ThrowIfNull(settings);
-        HoconValidator.Check(nameof(settings), settings);
-        var config = ConfigurationFactory.ParseString(settings);
-        HoconValidator.CheckSubstitutions(nameof(settings), config);
-        lease?.Apply(builder);
-        return builder
-            .AddHocon(FirecloudLease.DefaultConfiguration, HoconAddMode.Append)
-            .AddSetup(new EmbeddedNode.NodeSetup(config))
-            .StartActors((system, _) => EmbeddedNode.GetOrStart(system));
-    }
-
-    /// <summary>
     /// Registers the client of the actor system as <see cref="IFirecloudClient"/> and <see cref="FirecloudClient"/>, unless the
     /// application has already registered one. The actor system can have any name.
     /// </summary>
     /// <remarks>
-    /// Configure the actor system with <see cref="WithFirecloudNode"/> or <c>WithFirecloud</c>. Those methods cannot
+    /// Configure the actor system with <c>WithFirecloudNode</c> or <c>WithFirecloud</c>. Those methods cannot
     /// register the client themselves, because Akka.Hosting runs them after the service provider has been built.
     /// </remarks>
     /// <param name="services">The service collection, in which <c>AddAkka</c> must also register the actor system.</param>
@@ -139,17 +104,5 @@ public static class FirecloudHosting
     {
         ArgumentNullException.ThrowIfNull(system);
         return SystemClient.Get(system).Client;
-    }
-
-    /// <summary>Returns the node that <see cref="WithFirecloudNode"/> has added, and starts it if necessary.</summary>
-    /// <param name="system">The application's actor system.</param>
-    /// <exception cref="ConfigurationException">The application has no node, or a setting of the node is invalid.</exception>
-    public static FirecloudNode GetFirecloudNode(this ActorSystem system)
-    {
-        ArgumentNullException.ThrowIfNull(system);
-        return EmbeddedNode.GetOrStart(system)
-            ?? throw new ConfigurationException(
-                $"The actor system {system.Name} has no embedded Firecloud node. Add one with WithFirecloudNode."
-            );
     }
 }

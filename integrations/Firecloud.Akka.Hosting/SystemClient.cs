@@ -27,7 +27,8 @@ public sealed class SystemClient : IExtension
         var reader = CreateReader(system);
         var nodes = reader.ReadStrings("nodes");
         var setup = system.Settings.Setup;
-        var clientSystem = (nodes.Count == 0 ? EmbeddedNode.GetOrStart(system)?.System : null) ?? system;
+        var embedded = nodes.Count == 0 ? setup.Get<NodeSetup>().GetOrElse(null!) : null;
+        var clientSystem = embedded?.GetOrStart(system) ?? system;
         if (nodes.Count == 0 && LocalNode.Find(clientSystem) is null)
         {
             throw new ConfigurationException(
@@ -66,6 +67,13 @@ public sealed class SystemClient : IExtension
     internal sealed class OptionsSetup(FirecloudClientOptions options) : Setup
     {
         public FirecloudClientOptions Options => options;
+    }
+
+    /// <summary>Indicates that the application has an embedded node.</summary>
+    internal sealed class NodeSetup(Func<ActorSystem, ActorSystem> getOrStart) : Setup
+    {
+        /// <summary>Gets a function that starts an application's node if necessary, and returns its actor system.</summary>
+        public Func<ActorSystem, ActorSystem> GetOrStart => getOrStart;
     }
 
     private sealed class Provider : ExtensionIdProvider<SystemClient>

@@ -60,7 +60,9 @@ internal sealed class EmbeddedNode : IExtension
 
     /// <summary>Returns the application's node, which starts on the first call, or null if none is configured.</summary>
     public static FirecloudNode? GetOrStart(ActorSystem application) =>
-        application.Settings.Setup.Get<NodeSetup>().HasValue ? application.WithExtension<EmbeddedNode, Provider>().Node : null;
+        application.Settings.Setup.Get<SettingsSetup>().HasValue
+            ? application.WithExtension<EmbeddedNode, Provider>().Node
+            : null;
 
     private async Task OnApplicationTerminatedAsync(TimeSpan maxDelay, CancellationToken hostStopping)
     {
@@ -99,7 +101,7 @@ internal sealed class EmbeddedNode : IExtension
     }
 
     /// <summary>Carries the node's settings, which must not become part of the application's configuration.</summary>
-    internal sealed class NodeSetup(Config settings) : Setup
+    internal sealed class SettingsSetup(Config settings) : Setup
     {
         public Config Settings => settings;
     }
@@ -116,7 +118,7 @@ internal sealed class EmbeddedNode : IExtension
         public override EmbeddedNode CreateExtension(ExtendedActorSystem system) =>
             Task
                 .Factory.StartNew(
-                    () => new EmbeddedNode(system, system.Settings.Setup.Get<NodeSetup>().Value.Settings),
+                    () => new EmbeddedNode(system, system.Settings.Setup.Get<SettingsSetup>().Value.Settings),
                     CancellationToken.None,
                     TaskCreationOptions.LongRunning,
                     TaskScheduler.Default
