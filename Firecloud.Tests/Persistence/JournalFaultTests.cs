@@ -76,6 +76,35 @@ public sealed class JournalFaultTests : IAsyncLifetime
         Assert.Equal(3L, await Start().Ask("b", Deadline));
     }
 
+    // Events 1, 2, 4 and 5 are stored, and event 3 is rejected.
+    [Theory]
+    [InlineData(new long[0], null)]
+    [InlineData(new[] { 1L }, "Events 1 to 1 of 'e'")]
+    [InlineData(new[] { 2L }, "Events 2 to 2 of 'e'")]
+    [InlineData(new[] { 4L }, "Events 3 to 4 of 'e'")]
+    [InlineData(new[] { 5L }, "Events 5 to 5 of 'e'")]
+    [InlineData(new[] { 1L, 2, 4, 5 }, "Events 1 to 5 of 'e'")]
+    public async Task Recovery_and_query_name_lost_events_but_skip_rejected_ones(long[] lost, string? expectedError)
+    {
+        var first = Start();
+        foreach (var message in new object[] { "1", "2", new byte[2 << 20], "4", "5" })
+            await first.Ask(message, Deadline);
+        foreach (var sequenceNr in lost)
+            Assert.True(await _cluster.Client.DeleteAsync(PersistenceKeys.At(new PersistenceKeys(Prefix).Events("e"), sequenceNr)));
+
+        var outcome = new TaskCompletionSource<Exception?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Start(message =>
+        {
+            if (message is not string)
+                outcome.TrySetResult(message as Exception);
+        });
+        // The bound is the rejected number, so the query must look beyond it to tell it from a lost event.
+        var query = Queries.CurrentEventsByPersistenceId("e", 0, lost is [] ? 3 : 5).RunForeach(_ => { }, _system);
+        Exception?[] errors = [await outcome.Task.WaitAsync(Deadline), await Record.ExceptionAsync(() => query.WaitAsync(Deadline))];
+
+        Assert.All(errors, error => Assert.Equal(expectedError, error?.Message.Split(" are missing")[0]));
+    }
+
     [Fact]
     public async Task Replay_waits_for_a_slow_actor_and_fails_if_the_remaining_events_are_deleted()
     {

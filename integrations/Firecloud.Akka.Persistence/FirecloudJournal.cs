@@ -73,20 +73,14 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             if (isStaleAsync is null)
                 RequireMaySkip(target, persistenceId, fromSequenceNr, head.DeletedTo);
             else if (await isStaleAsync())
-                await RequireNotDeletedAsync(persistenceId, fromSequenceNr);
+                ThrowDeleted(persistenceId, fromSequenceNr);
         }
-        var next = Math.Max(fromSequenceNr, head.DeletedTo + 1);
-        var last = Math.Min(toSequenceNr, head.Highest);
+        var events = _store.ReadHistoryAsync(head, fromSequenceNr, toSequenceNr, max, first => ThrowDeleted(persistenceId, first));
         var windowEvents = 0;
         var windowBytes = 0;
-        await foreach (var (key, entry) in _store.ReadEventsAsync(persistenceId, next, last, max))
+        await foreach (var (sequenceNr, entry) in events)
         {
-            var sequenceNr = PersistenceKeys.GetNumber(key);
-            if (sequenceNr > next)
-                await RequireNotDeletedAsync(persistenceId, next);
             recoveryCallback(EventRecord.Deserialize(_system, persistenceId, sequenceNr, entry).Message);
-            next = sequenceNr + 1;
-            max--;
             windowEvents++;
             windowBytes += entry.Value.Length;
             if (windowBytes < ReplayWindowBytes)
@@ -97,8 +91,6 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             windowEvents = 0;
             windowBytes = 0;
         }
-        if (next <= last && max > 0)
-            await RequireNotDeletedAsync(persistenceId, next);
     }
 
     // Overridden because Akka's default health check only reports the circuit breaker's state, and the breaker is disabled.
@@ -192,11 +184,12 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         var areStored = true;
         foreach (var (index, write) in writes)
         {
-            List<EventRecord> events;
+            List<EventRecord> events = [];
             WriteSize size;
             try
             {
-                events = [.. GetMessages(write).Select(message => EventRecord.Serialize(_system, message))];
+                foreach (var message in GetMessages(write))
+                    events.Add(EventRecord.Serialize(_system, message, events.Count == 0 ? expected : events[^1].SequenceNr));
                 size = WriteSize.Measure(id, events, _settings.Keys, limits);
             }
             catch (Exception e)
@@ -233,14 +226,9 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             );
     }
 
-    // Throws if an event that is missing from a replay was deleted during the recovery. Otherwise, the event was rejected and
-    // never stored, which is harmless.
-    private async Task RequireNotDeletedAsync(string persistenceId, long sequenceNr)
-    {
-        if ((await _store.ReadHeadAsync(persistenceId, CancellationToken.None)).DeletedTo >= sequenceNr)
-            throw new JournalConflictException(
-                $"Event {sequenceNr} of '{persistenceId}' was deleted during the recovery. Restart the actor, so that it "
-                    + "recovers from the latest snapshot."
-            );
-    }
+    private static void ThrowDeleted(string persistenceId, long sequenceNr) =>
+        throw new JournalConflictException(
+            $"Event {sequenceNr} of '{persistenceId}' was deleted during the recovery. Restart the actor, so that it "
+                + "recovers from the latest snapshot."
+        );
 }

@@ -127,15 +127,13 @@ public sealed class FirecloudReadJournal
         while (true)
         {
             var head = await store.ReadHeadAsync(id, stop);
-            var first = Math.Max(next, head.DeletedTo + 1);
-            var last = Math.Min(toSequenceNr, head.Highest);
-            await foreach (var (key, entry) in store.ReadEventsAsync(id, first, last, long.MaxValue).WithCancellation(stop))
+            var events = store.ReadHistoryAsync(head, next, toSequenceNr, long.MaxValue);
+            await foreach (var (sequenceNr, entry) in events.WithCancellation(stop))
             {
-                var sequenceNr = PersistenceKeys.GetNumber(key);
                 foreach (var envelope in ToEnvelopes(new(sequenceNr, id, sequenceNr), entry, isResumable: false))
                     yield return envelope;
             }
-            next = Math.Max(next, last + 1);
+            next = Math.Max(next, Math.Min(toSequenceNr, head.Highest) + 1);
             if (changes is null || next > toSequenceNr)
                 yield break;
             await changes.WaitAsync();

@@ -61,7 +61,10 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
 {
     public int Length => Body.Length + (Tags.Length * sizeof(long));
 
-    public static EventRecord Serialize(ExtendedActorSystem system, IPersistentRepresentation message)
+    /// <param name="system">The actor system that provides the serializers.</param>
+    /// <param name="message">The event.</param>
+    /// <param name="previous">The sequence number of the entity's previous stored event, or 0 if there is none.</param>
+    public static EventRecord Serialize(ExtendedActorSystem system, IPersistentRepresentation message, long previous)
     {
         var (payload, tags) = message.Payload is Tagged tagged ? (tagged.Payload, tagged.Tags.ToArray()) : (message.Payload, []);
         var serializer = system.Serialization.FindSerializerFor(payload);
@@ -78,6 +81,7 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
             writer.Write(Serialization.ManifestFor(serializer, payload) ?? "");
             writer.Write7BitEncodedInt(bytes.Length);
             writer.Write(bytes);
+            writer.Write7BitEncodedInt64(previous);
         });
         return new(message.SequenceNr, tags, body);
     }
@@ -91,14 +95,26 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
     {
         using var reader = RecordFormat.Open(entry);
         var tags = ReadTags(reader);
-        var timestamp = reader.ReadInt64();
-        var writerGuid = reader.ReadString();
-        var manifest = reader.ReadString();
-        var serializerId = reader.Read7BitEncodedInt();
-        var payloadManifest = reader.ReadString();
-        var bytes = reader.ReadBytes(reader.Read7BitEncodedInt());
-        var payload = system.Serialization.Deserialize(bytes, serializerId, payloadManifest);
-        return (new Persistent(payload, sequenceNr, persistenceId, manifest, false, null, writerGuid, timestamp), tags);
+        var content = ReadContent(reader);
+        var payload = system.Serialization.Deserialize(content.Payload, content.SerializerId, content.PayloadManifest);
+        var message = new Persistent(
+            payload,
+            sequenceNr,
+            persistenceId,
+            content.Manifest,
+            writerGuid: content.WriterGuid,
+            timestamp: content.Timestamp
+        );
+        return (message, tags);
+    }
+
+    /// <summary>Returns the sequence number of the previous stored event, or 0 if the event does not name one.</summary>
+    public static long GetPrevious(Entry entry)
+    {
+        using var reader = RecordFormat.Open(entry);
+        var indexBytes = ReadTags(reader).Length * sizeof(long);
+        ReadContent(reader);
+        return reader.BaseStream.Position + indexBytes < entry.Value.Length ? reader.Read7BitEncodedInt64() : 0;
     }
 
     /// <summary>Returns the keys of the index entries that point to a stored event.</summary>
@@ -129,6 +145,25 @@ internal sealed record EventRecord(long SequenceNr, string[] Tags, byte[] Body)
             tags[i] = reader.ReadText();
         return tags;
     }
+
+    private static Content ReadContent(BinaryReader reader) =>
+        new(
+            Timestamp: reader.ReadInt64(),
+            WriterGuid: reader.ReadString(),
+            Manifest: reader.ReadString(),
+            SerializerId: reader.Read7BitEncodedInt(),
+            PayloadManifest: reader.ReadString(),
+            Payload: reader.ReadBytes(reader.Read7BitEncodedInt())
+        );
+
+    private readonly record struct Content(
+        long Timestamp,
+        string WriterGuid,
+        string Manifest,
+        int SerializerId,
+        string PayloadManifest,
+        byte[] Payload
+    );
 }
 
 /// <summary>The encoding helpers that journal records and snapshots share.</summary>

@@ -24,14 +24,40 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
     public IAsyncEnumerable<string> ReadPersistenceIdsAsync() =>
         ScanAsync(KeyRange.Prefix(_keys.Heads), long.MaxValue).Select(pair => Head.Decode(pair.Value).PersistenceId);
 
-    /// <summary>
-    /// Reads an entity's events between two sequence numbers, inclusive. A range read is not atomic, so the upper bound must not
-    /// exceed the highest sequence number that the caller has already read from the entity's head record.
-    /// </summary>
-    public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ReadEventsAsync(string id, long first, long last, long max) =>
-        first > last || max <= 0
-            ? AsyncEnumerable.Empty<KeyValuePair<StoreKey, Entry>>()
-            : ScanAsync(PersistenceKeys.Between(_keys.Events(id), first, last), max);
+    /// <summary>Reads an entity's events between two sequence numbers, inclusive, and checks that none is missing.</summary>
+    /// <param name="head">The entity's head. A range read is not atomic, so only the events up to this head are read.</param>
+    /// <param name="first">The first sequence number.</param>
+    /// <param name="last">The last sequence number.</param>
+    /// <param name="max">The maximum number of events.</param>
+    /// <param name="onDeleted">Receives the first number of each gap that a concurrent deletion has caused.</param>
+    /// <exception cref="InvalidDataException">An event has been lost.</exception>
+    public async IAsyncEnumerable<(long SequenceNr, Entry Entry)> ReadHistoryAsync(
+        Head head,
+        long first,
+        long last,
+        long max,
+        Action<long>? onDeleted = null
+    )
+    {
+        var next = Math.Max(first, head.DeletedTo + 1);
+        last = Math.Min(last, head.Highest);
+        if (next > last)
+            yield break;
+        // If the last numbers are absent, only the event after them shows whether they were rejected, so the range is not cut off.
+        await foreach (var (key, entry) in ReadEventsAsync(head.PersistenceId, next, head.Highest, Math.Min(max, last - next + 1)))
+        {
+            var sequenceNr = PersistenceKeys.GetNumber(key);
+            if (sequenceNr > next)
+                await CheckGapAsync(head.PersistenceId, next, EventRecord.GetPrevious(entry), onDeleted);
+            if (sequenceNr > last)
+                yield break;
+            yield return (sequenceNr, entry);
+            next = sequenceNr + 1;
+            max--;
+        }
+        if (next <= last && max > 0)
+            await CheckGapAsync(head.PersistenceId, next, head.Highest, onDeleted);
+    }
 
     /// <summary>
     /// Reads the events with a tag whose offsets are greater than <paramref name="after"/> and at most
@@ -101,6 +127,26 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
             return pointers.Count == 0 ? EntryChange.Delete : EntryChange.Set(EventPointer.Encode(pointers));
         }
     }
+
+    // A rejected event uses up a sequence number, so a gap is harmless unless it contains an event that was stored.
+    private async Task CheckGapAsync(string persistenceId, long firstAbsent, long lastStored, Action<long>? onDeleted)
+    {
+        var deletedTo = (await ReadHeadAsync(persistenceId, CancellationToken.None)).DeletedTo;
+        if (deletedTo >= firstAbsent)
+            onDeleted?.Invoke(firstAbsent);
+        var firstLost = Math.Max(firstAbsent, deletedTo + 1);
+        if (firstLost <= lastStored && !settings.SkipsLostEvents)
+            throw new InvalidDataException(
+                $"Events {firstLost} to {lastStored} of '{persistenceId}' are missing, although they were not deleted. A forced "
+                    + "recovery of the cluster can lose events. Restore a backup, or accept the loss with the journal's setting "
+                    + "skip-lost-events = on."
+            );
+    }
+
+    private IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ReadEventsAsync(string id, long first, long last, long max) =>
+        first > last || max <= 0
+            ? AsyncEnumerable.Empty<KeyValuePair<StoreKey, Entry>>()
+            : ScanAsync(PersistenceKeys.Between(_keys.Events(id), first, last), max);
 
     private async IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ScanAsync(
         KeyRange range,

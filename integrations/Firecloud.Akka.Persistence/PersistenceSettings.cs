@@ -12,6 +12,8 @@ internal sealed class PersistenceSettings(Config config)
 
     public TimeSpan RetryTimeout { get; init; } = ReadDuration(config, "retry-timeout", TimeSpan.Zero);
 
+    public bool SkipsLostEvents { get; } = config.GetBoolean("skip-lost-events");
+
     public static TimeSpan ReadDuration(Config config, string name, TimeSpan min)
     {
         var value = Require(config, name).GetTimeSpan(name);
