@@ -169,21 +169,32 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     }
 
     [Fact]
-    public async Task Shop_sample_forms_a_cluster_stores_an_event_and_projects_it()
+    public async Task Shop_sample_stores_and_projects_an_event_and_recovers_it_at_a_new_address_after_a_crash()
     {
         var program = await samples.BuildAsync("shop");
-        var ports = FreePorts.Tcp(2);
+        var ports = FreePorts.Tcp(3);
         var url = $"http://127.0.0.1:{ports[0]}";
-        var info = PackedSamples.Dotnet(Path.GetDirectoryName(program)!, program, "--urls", url, $"--management-port={ports[1]}");
-        info.Environment["ConnectionStrings__Firecloud"] = _node;
-        await using var app = ServerProcess.Start(info);
-        await WaitForLogAsync(app, "Application started");
         using var browser = new HttpClient();
-        using var added = await browser.PostAsync($"{url}/carts/ada/tea", null);
-        Assert.True(added.IsSuccessStatusCode, app.Log);
+        await using (var crashed = await StartAsync(ports[1]))
+        {
+            using var added = await browser.PostAsync($"{url}/carts/ada/tea", null);
+            Assert.True(added.IsSuccessStatusCode, crashed.Log);
+            var clock = Stopwatch.StartNew();
+            for (; await browser.GetStringAsync($"{url}/totals/tea") != "1"; await Task.Delay(50))
+                Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), crashed.Log);
+        }
+        await using var replacement = await StartAsync(ports[2]);
         Assert.Equal("""{"items":["tea"]}""", await browser.GetStringAsync($"{url}/carts/ada"));
-        for (var clock = Stopwatch.StartNew(); await browser.GetStringAsync($"{url}/totals/tea") != "1"; await Task.Delay(50))
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), app.Log);
+
+        async Task<ServerProcess> StartAsync(int managementPort)
+        {
+            var directory = Path.GetDirectoryName(program)!;
+            var info = PackedSamples.Dotnet(directory, program, "--urls", url, $"--management-port={managementPort}");
+            info.Environment["ConnectionStrings__Firecloud"] = _node;
+            var app = ServerProcess.Start(info);
+            await WaitForLogAsync(app, "Application started");
+            return app;
+        }
     }
 
     [Fact]

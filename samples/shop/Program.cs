@@ -21,6 +21,8 @@ builder.Services.AddAkka("shop", akka =>
         .WithRemoting(host, settings.GetValue("remoting-port", 0))
         .WithAkkaManagement(host, settings.GetValue("management-port", 8558))
         .WithClustering(new ClusterOptions { SplitBrainResolver = new LeaseMajorityOption { LeaseImplementation = lease } })
+        // These settings require a lease on every shard region and singleton.
+        .AddHocon("akka.discovery.firecloud.replace-unresponsive-cluster = on", HoconAddMode.Prepend)
         .AddHocon("akka.cluster { split-brain-resolver.stable-after = 10s, down-removal-margin = 1s }", HoconAddMode.Prepend)
         .WithShardRegion<Cart>(
             "carts",
