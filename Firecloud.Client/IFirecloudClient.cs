@@ -47,11 +47,11 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// Reads a key and restarts its sliding expiration (see <see cref="Expiry.Sliding"/>). A key without a sliding expiration is
     /// only read.
     /// </summary>
-    /// <remarks>This operation is always safe to retry. A cancelled call may still have restarted the expiration.</remarks>
-    /// <exception cref="ArgumentException">The key is null or empty.</exception>
-    /// <exception cref="FirecloudException">The key could not be read.</exception>
-    /// <exception cref="OperationCanceledException">The operation was cancelled.</exception>
-    /// <inheritdoc cref="GetAsync" path="/param|/returns"/>
+    /// <remarks>
+    /// This operation fails like a read, and is always safe to retry. A failed call may still have restarted the expiration. If the
+    /// renewal cannot be confirmed, for example because the storage is full, the key is only read, with a second timeout.
+    /// </remarks>
+    /// <inheritdoc cref="GetAsync" path="/param|/returns|/exception"/>
     Task<Entry?> GetAndRenewAsync(StoreKey key, CancellationToken cancellationToken = default);
 
     /// <summary>Sets the value of a key, replacing any existing value and its expiration.</summary>

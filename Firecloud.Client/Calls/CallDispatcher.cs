@@ -81,6 +81,21 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         CancellationToken cancellationToken
     ) => SubmitAsync(RegisterCall(key, operation, r => r, timeout, flow, null), cancellationToken);
 
+    /// <summary>
+    /// Submits one operation, and passes its result to a callback without using the thread pool. The callback must neither block
+    /// nor throw.
+    /// </summary>
+    public void Submit(StoreKey key, Operation operation, TimeSpan timeout, Flow? flow, Action<OperationResult> onResult)
+    {
+        _ = SubmitAsync(RegisterCall(key, operation, Deliver, timeout, flow, null), CancellationToken.None);
+
+        bool Deliver(OperationResult result)
+        {
+            onResult(result);
+            return true;
+        }
+    }
+
     /// <summary>Submits one operation and converts its result. The task faults if the operation fails.</summary>
     public Task<T> CallAsync<T>(
         StoreKey key,

@@ -139,6 +139,10 @@ internal sealed class StoreOperations
         CancellationToken cancellationToken
     ) => _calls.RunAsync(key, operation, timeout ?? Timeout, Flow, cancellationToken);
 
+    /// <inheritdoc cref="CallDispatcher.Submit"/>
+    public void Submit(StoreKey key, Operation operation, TimeSpan timeout, Action<OperationResult> onResult) =>
+        _calls.Submit(key, operation, timeout, Flow, onResult);
+
     /// <inheritdoc cref="CallDispatcher.RunBatchAsync"/>
     public Task<OperationResult[]> RunBatchAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,

@@ -25,7 +25,10 @@ internal class TaskCall<T>(
     CallDispatcher dispatcher
 ) : ClientCall(key, operation, timeoutMs)
 {
-    private readonly TaskCompletionSource<T> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly BlockingCaller? _caller = BlockingCaller.Current;
+    private readonly TaskCompletionSource<T> _completion = new(
+        BlockingCaller.Current is null ? TaskCreationOptions.RunContinuationsAsynchronously : TaskCreationOptions.None
+    );
 
     /// <summary>Gets a task that completes with the result of the call.</summary>
     public Task<T> Task => _completion.Task;
@@ -36,6 +39,16 @@ internal class TaskCall<T>(
     protected override void SetResult(in OperationResult result)
     {
         dispatcher.OnCompleted(this, result);
+        if (_caller is null)
+            CompleteTask(result);
+        else
+            CompleteTaskOnCaller(_caller, result);
+    }
+
+    private void CompleteTaskOnCaller(BlockingCaller caller, OperationResult result) => caller.Post(() => CompleteTask(result));
+
+    private void CompleteTask(in OperationResult result)
+    {
         switch (throwingToken is { } token ? ResultConverter.GetException(result, token) : null)
         {
             case null:

@@ -132,14 +132,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_isFlushScheduled || _gateway is null)
             return;
         _isFlushScheduled = true;
-        // After a response, defer the flush through the thread pool. The continuations of the completed calls are queued first
-        // and often submit new requests, which are then sent in one batch.
-        if (message is Frame)
-        {
-            ThreadPool.UnsafeQueueUserWorkItem(static self => self.Tell(Flush.Instance, ActorRefs.NoSender), Self, false);
-        }
-        else
-            Self.Tell(Flush.Instance, ActorRefs.NoSender);
+        Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
     protected override void PostStop()

@@ -38,6 +38,11 @@ internal static class ClientSystem
                 akka.stdout-logger-class = "Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport"
                 {{(options.LoggerFactory is null ? "" : "akka.loggers = []")}}
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
+                akka.scheduler.dedicated-thread = on
+                # The start needs the application's thread pool, and must not fail if that pool is busy.
+                akka.actor.creation-timeout = 1 h
+                akka.logger-startup-timeout = 1 h
+                akka.remote.startup-timeout = 1 h
                 firecloud.security.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
                 firecloud.security.secrets = {{Hocon.List(secrets)}}

@@ -1,5 +1,4 @@
-// An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
-// established in the background, and operations are queued until a node has responded or their timeout expires.
+using System.Diagnostics;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Gateways;
@@ -7,6 +6,8 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
+// An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
+// established in the background, and operations are queued until a node has responded or their timeout expires.
 
 namespace Firecloud.Client.Connections;
 
@@ -19,6 +20,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private const int MaxWaiting = 16384;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan BusyPoolDelay = TimeSpan.FromMilliseconds(500);
 
     private readonly FirecloudClientOptions _options;
     private readonly TimeProvider _time;
@@ -219,8 +221,12 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     {
         while (!step.IsCompleted)
         {
+            var waitStart = Stopwatch.GetTimestamp();
             await Task.WhenAny(step, Task.Delay(TimeoutCheckInterval)).ConfigureAwait(false);
             var nowMs = _time.MonotonicMs();
+            // A busy thread pool also delays the connection, which then says nothing about the nodes.
+            if (Stopwatch.GetElapsedTime(waitStart) > BusyPoolDelay)
+                startMs = nowMs;
             lock (_gate)
             {
                 foreach (var (request, _) in _waiting.FindAll(IsOverdue))

@@ -12,20 +12,12 @@ internal static class CompoundOperations
         var result = await store.RunAsync(key, ClientOperations.Renew, null, cancellationToken).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
-        // renewal, or if the renewal was refused because the disks are full.
-        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalCode.DiskFull }))
-            return ResultConverter.ToResult(result, ResultConverter.ToEntry).GetValueOrThrow();
-        try
-        {
-            return await GetAsync(store, key, cancellationToken).ConfigureAwait(false);
-        }
-        catch (FirecloudRefusedException e) when (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
-        {
-            throw new FirecloudOutcomeUnknownException(
-                $"The expiration was renewed, but the value could not be read ({e.Reason}). Try again.",
-                e
-            );
-        }
+        // renewal, if the outcome of the renewal is unknown, or if it was refused because the disks are full.
+        var needsRead =
+            result is { Kind: ResultKind.Done, ValueKnown: false } or { Kind: ResultKind.Unknown } or { Reason: RefusalCode.DiskFull };
+        return needsRead
+            ? await GetAsync(store, key, cancellationToken).ConfigureAwait(false)
+            : ResultConverter.ToResult(result, ResultConverter.ToEntry).GetValueOrThrow();
     }
 
     public static async Task<Entry?> UpdateAsync(

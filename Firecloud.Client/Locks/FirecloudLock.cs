@@ -1,3 +1,8 @@
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
+using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Timing;
 // A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock
 // expires automatically unless the holder renews it.
 //
@@ -8,9 +13,6 @@
 // A paused process, for example in a suspended virtual machine or a long garbage collection, cannot detect the loss until it
 // resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
 // later holder.
-using Firecloud.Client.Calls;
-using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Client.Locks;
 
@@ -20,13 +22,16 @@ internal sealed class FirecloudLock : IFirecloudLock
     // The delay before the lock's key is watched. Most locks are released within this time and never need a watch.
     private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
 
+    // Renewals use timers and callbacks on this thread instead of tasks, so that a blocked thread pool cannot delay them.
+    private static readonly DedicatedThread TimerThread = new("firecloud-locks");
+
     private readonly StoreOperations _store;
     private readonly LockKey _key;
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _lost = new();
     private readonly CancellationTokenSource _released = new();
     private readonly ITimer _expiryTimer;
-    private readonly Task _renewalTask;
+    private readonly ITimer _renewalTimer;
     private long _heldUntil; // The monotonic clock timestamp until which the lock is considered held.
 
     /// <param name="store">The store that renews and releases the lock.</param>
@@ -41,9 +46,10 @@ internal sealed class FirecloudLock : IFirecloudLock
         _time = time;
         FencingToken = version.ToToken();
         Lost = _lost.Token;
-        _expiryTimer = time.CreateTimer(_ => CheckExpiry(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        var timers = time.RunTimersOn(TimerThread);
+        _expiryTimer = timers.CreateStoppedTimer(_ => CheckExpiry(), this);
+        _renewalTimer = timers.CreateStoppedTimer(_ => Renew(), this);
         ExtendFrom(sentAt);
-        _renewalTask = RenewAsync(sentAt);
         if (key.IsWatched)
             _ = WatchAsync();
     }
@@ -63,9 +69,9 @@ internal sealed class FirecloudLock : IFirecloudLock
         if (_released.IsCancellationRequested)
             return;
         var wasHeld = IsHeld;
-        await _released.CancelAsync().ConfigureAwait(false);
-        await _renewalTask.ConfigureAwait(false);
-        await _expiryTimer.DisposeAsync().ConfigureAwait(false);
+        _ = _released.CancelAsync(); // The token changes immediately, and only its callbacks need the thread pool.
+        _renewalTimer.Dispose();
+        _expiryTimer.Dispose();
         if (wasHeld)
             await _key.ReleaseAsync(_store).ConfigureAwait(false);
     }
@@ -77,6 +83,7 @@ internal sealed class FirecloudLock : IFirecloudLock
     {
         Volatile.Write(ref _heldUntil, sentAt + (long)(_key.Lease.TotalSeconds * 0.9 * _time.TimestampFrequency));
         CheckExpiry();
+        ScheduleRenewal(sentAt, _key.RenewalInterval);
     }
 
     // Reports the lock as lost if its deadline has passed, and otherwise restarts the timer. The timer can fire before the
@@ -90,8 +97,7 @@ internal sealed class FirecloudLock : IFirecloudLock
             _expiryTimer.Change(remaining + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
     }
 
-    // Cancels the Lost token asynchronously. Running the callbacks inline could deadlock, because a callback that releases the
-    // lock waits for the timer that calls this method.
+    // Cancels the Lost token asynchronously. The application's callbacks could otherwise block the renewals of other locks.
     private void SignalLost()
     {
         if (!_released.IsCancellationRequested)
@@ -117,34 +123,38 @@ internal sealed class FirecloudLock : IFirecloudLock
         _store.Watches.LockWatchSlots.Release();
     }
 
-    // Renews the lock periodically. Each renewal is scheduled relative to when the previous request was sent, because the client
-    // measures the lease from that time.
-    private async Task RenewAsync(long sentAt)
+    // A renewal is scheduled relative to when the previous request was sent, because the client measures the lease from that time.
+    private void ScheduleRenewal(long sentAt, TimeSpan interval)
     {
-        var interval = _key.RenewalInterval;
-        while (true)
+        var delay = interval - _time.GetElapsedTime(sentAt);
+        _renewalTimer.Change(delay > TimeSpan.Zero ? delay : TimeSpan.Zero, Timeout.InfiniteTimeSpan);
+    }
+
+    private void Renew()
+    {
+        if (!IsHeld)
+            return;
+        var sentAt = _time.GetTimestamp();
+        _key.Renew(_store, result => OnRenewed(result, sentAt));
+    }
+
+    private void OnRenewed(OperationResult result, long sentAt)
+    {
+        if (!IsHeld)
+            return; // A late response must not revive a lock that was already reported as not held.
+        if (result.Kind != ResultKind.Done)
         {
-            var delay = interval - _time.GetElapsedTime(sentAt);
-            await Task.Delay(delay > TimeSpan.Zero ? delay : TimeSpan.Zero, _time, _released.Token)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (!IsHeld)
-                return;
-            sentAt = _time.GetTimestamp();
-            var renewed = await _key.RenewAsync(_store, null, _released.Token).ConfigureAwait(false);
-            if (!IsHeld)
-                return; // A late response must not revive a lock that was already reported as not held.
-            if (renewed is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
-            {
-                ExtendFrom(sentAt);
-            }
-            else if (renewed.Kind == ResultKind.Done)
-            {
-                // The renewal failed its condition, so the lock key was deleted or overwritten.
-                Volatile.Write(ref _heldUntil, 0);
-                SignalLost();
-                return;
-            }
-            interval = renewed.Kind == ResultKind.Done ? _key.RenewalInterval : _key.RenewalInterval / 5;
+            ScheduleRenewal(sentAt, _key.RenewalInterval / 5);
+        }
+        else if (result.Outcome == Outcome.Applied)
+        {
+            ExtendFrom(sentAt);
+        }
+        else
+        {
+            // The renewal failed its condition, so the lock key was deleted or overwritten.
+            Volatile.Write(ref _heldUntil, 0);
+            SignalLost();
         }
     }
 }

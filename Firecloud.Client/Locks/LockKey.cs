@@ -28,6 +28,8 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
     /// </summary>
     private TimeSpan AttemptTimeout => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
 
+    private Operation Renewal => WithLease(LockOperations.Renew(holder));
+
     /// <summary>Creates a lock key with a new random holder name.</summary>
     public static LockKey Create(StoreKey name, LockOptions options) =>
         new(name, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
@@ -54,7 +56,7 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
         if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
         {
             sentAt = store.Time.GetTimestamp();
-            result = await RenewAsync(store, timeout, cancellationToken).ConfigureAwait(false);
+            result = await store.RunAsync(_key, Renewal, timeout ?? AttemptTimeout, cancellationToken).ConfigureAwait(false);
         }
         if (IsUsable())
             return new Done<FirecloudLock?>(new FirecloudLock(store, this, result.Version, sentAt, store.Time));
@@ -87,8 +89,9 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
             : last;
 
     /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
-    public Task<OperationResult> RenewAsync(StoreOperations store, TimeSpan? timeout, CancellationToken cancellationToken) =>
-        store.RunAsync(_key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
+    /// <param name="store">The operations that send the request.</param>
+    /// <param name="onResult">Receives the result, and must neither block nor throw.</param>
+    public void Renew(StoreOperations store, Action<OperationResult> onResult) => store.Submit(_key, Renewal, AttemptTimeout, onResult);
 
     /// <summary>
     /// Cleans up after a failed acquisition. If any attempt may have acquired the lock, the lock is released in the background.

@@ -117,7 +117,7 @@ public sealed class InlineWorkQueueTests
             order.Enqueue("second");
             done.SetResult();
         });
-        InlineWorkQueue.QueueOnPool(
+        Workers.Pool.QueueChain(
             new WorkItem(() => order.Enqueue(InlineWorkQueue.TryAdd(second) ? "first" : "no inline queue"))
         );
         await done.Task.WaitAsync(UdpSystem.Timeout);
@@ -125,16 +125,16 @@ public sealed class InlineWorkQueueTests
     }
 
     [Fact]
-    public void TryAddOnPool_succeeds_only_on_a_pool_thread_that_is_running_inline_work()
+    public void TryAddOnWorker_succeeds_only_on_a_pool_thread_that_is_running_inline_work()
     {
         var work = new WorkItem(() => { });
         RunOnNewThread(TimeSpan.MaxValue, queue =>
         {
-            Assert.False(InlineWorkQueue.TryAddOnPool(work));
-            InlineWorkQueue.RunOnPool(new WorkItem(() => Assert.True(InlineWorkQueue.TryAddOnPool(work))));
-            Assert.False(InlineWorkQueue.TryAddOnPool(work));
+            Assert.False(InlineWorkQueue.TryAddOnWorker(work));
+            InlineWorkQueue.RunOnWorker(new WorkItem(() => Assert.True(InlineWorkQueue.TryAddOnWorker(work))));
+            Assert.False(InlineWorkQueue.TryAddOnWorker(work));
             queue.BindToCurrentThread();
-            Assert.False(InlineWorkQueue.TryAddOnPool(work));
+            Assert.False(InlineWorkQueue.TryAddOnWorker(work));
         });
     }
 

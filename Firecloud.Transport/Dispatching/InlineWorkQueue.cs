@@ -2,7 +2,7 @@
 // received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
 // request and its response.
 //
-// Each queue belongs to one thread. An actor that receives a local message runs on the thread pool instead. The pool thread then
+// Each queue belongs to one thread. An actor that receives a local message runs on a worker thread instead. That thread then
 // has its own queue, so that the recipients of that actor's messages run on the same thread.
 using System.Diagnostics;
 using Akka.Dispatch;
@@ -15,7 +15,7 @@ namespace Firecloud.Transport.Dispatching;
 internal sealed class InlineWorkQueue
 {
     /// <summary>
-    /// The maximum time that the thread spends on inline work per iteration. The remaining work moves to the thread pool.
+    /// The maximum time that the thread spends on inline work per iteration. The remaining work moves to the workers.
     /// </summary>
     public static readonly TimeSpan DefaultTimeLimit = TimeSpan.FromMilliseconds(1);
 
@@ -23,22 +23,28 @@ internal sealed class InlineWorkQueue
     private static InlineWorkQueue? _current;
 
     [ThreadStatic]
-    private static InlineWorkQueue? _poolThreadQueue;
+    private static InlineWorkQueue? _workerQueue;
 
     private readonly Queue<IRunnable> _work = new();
     private readonly List<SendPump> _pumps = [];
 
     /// <summary>
-    /// Gets the maximum time that the thread spends on queued work per iteration, before the rest moves to the thread pool. Tests
+    /// Gets the maximum time that the thread spends on queued work per iteration, before the rest moves to the workers. Tests
     /// use this property to override <see cref="DefaultTimeLimit"/>.
     /// </summary>
     public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
 
-    /// <summary>Gets whether the calling thread runs actors inline, bypassing the thread pool, and so must not block.</summary>
+    /// <summary>Gets the threads that take over the work that exceeds the time limit.</summary>
+    public Workers Workers { get; init; } = Workers.Pool;
+
+    /// <summary>Gets whether the calling thread runs actors inline, and so must not block.</summary>
     public static bool IsInlineThread => _current is not null;
 
     /// <summary>Binds this queue to the calling receive thread.</summary>
     public void BindToCurrentThread() => _current = this;
+
+    /// <summary>Declares that the calling thread belongs to the given workers instead of the thread pool.</summary>
+    public static void BindWorker(Workers workers) => _workerQueue = new InlineWorkQueue { Workers = workers };
 
     /// <summary>Queues work to run at the end of the calling thread's current iteration.</summary>
     /// <returns>False if the calling thread has no inline work queue.</returns>
@@ -51,20 +57,17 @@ internal sealed class InlineWorkQueue
     }
 
     /// <summary>
-    /// Queues work to run on the calling pool thread after its current work, which avoids waking another thread.
+    /// Queues work to run on the calling worker thread after its current work, which avoids waking another thread.
     /// </summary>
-    /// <returns>False if the calling thread is not a pool thread that runs inline work.</returns>
-    public static bool TryAddOnPool(IRunnable work) => _current == _poolThreadQueue && TryAdd(work);
-
-    /// <summary>Queues work on the thread pool. Any further work that it triggers runs inline on the same pool thread.</summary>
-    public static void QueueOnPool(IRunnable work) => ThreadPool.UnsafeQueueUserWorkItem(RunOnPool, work, preferLocal: false);
+    /// <returns>False if the calling thread is not a worker thread that runs inline work.</returns>
+    public static bool TryAddOnWorker(IRunnable work) => _current == _workerQueue && TryAdd(work);
 
     /// <summary>Defers a send until the end of the current receive loop iteration.</summary>
     /// <returns>False if the calling thread is not a receive thread.</returns>
     public static bool TryDefer(SendPump pump)
     {
-        // Only the receive thread defers sends, in order to combine them with acknowledgements. A pool thread sends immediately.
-        if (_current is not { } queue || queue == _poolThreadQueue)
+        // Only the receive thread defers sends, in order to combine them with acknowledgements. A worker thread sends immediately.
+        if (_current is not { } queue || queue == _workerQueue)
             return false;
         if (!queue._pumps.Contains(pump))
             queue._pumps.Add(pump);
@@ -79,18 +82,18 @@ internal sealed class InlineWorkQueue
         {
             work.Run();
             if (_work.Count > 0 && Stopwatch.GetElapsedTime(startTimestamp) > TimeLimit)
-                MoveToThreadPool();
+                MoveToWorkers();
         }
         for (var i = 0; i < _pumps.Count; i++)
             _pumps[i].RequestNow(inline: true);
         _pumps.Clear();
-        MoveToThreadPool(); // A send can end a session and thereby queue more actor work, which must not stay in this queue.
+        MoveToWorkers(); // A send can end a session and thereby queue more actor work, which must not stay in this queue.
     }
 
-    /// <summary>Runs work on the calling pool thread, followed by any inline work that it triggers.</summary>
-    public static void RunOnPool(IRunnable work)
+    /// <summary>Runs work on the calling worker thread, followed by any inline work that it triggers.</summary>
+    public static void RunOnWorker(IRunnable work)
     {
-        var queue = _current = _poolThreadQueue ??= new InlineWorkQueue();
+        var queue = _current = _workerQueue ??= new InlineWorkQueue();
         try
         {
             queue._work.Enqueue(work);
@@ -102,9 +105,9 @@ internal sealed class InlineWorkQueue
         }
     }
 
-    private void MoveToThreadPool()
+    private void MoveToWorkers()
     {
         while (_work.TryDequeue(out var work))
-            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+            Workers.Queue(work);
     }
 }

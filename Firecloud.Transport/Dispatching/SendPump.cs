@@ -8,14 +8,15 @@ namespace Firecloud.Transport.Dispatching;
 /// The function that sends up to the given number of datagrams and returns true if nothing is left to send.
 /// </param>
 /// <param name="onError">The handler for exceptions thrown while sending.</param>
-internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError) : IRunnable
+/// <param name="workers">The threads that send on behalf of a caller.</param>
+internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError, Workers workers) : IRunnable
 {
-    /// <summary>The maximum number of datagrams that a calling thread sends inline before the thread pool takes over.</summary>
+    /// <summary>The maximum number of datagrams that a calling thread sends inline before a worker takes over.</summary>
     private const int MaxInlineDatagrams = 16;
 
     private const int Idle = 0;
 
-    // In this state, a thread pool work item is queued to send the data. Another thread may still send the data itself before
+    // In this state, a work item is queued to send the data. Another thread may still send the data itself before
     // the work item runs.
     private const int Scheduled = 1;
     private const int Running = 2;
@@ -25,7 +26,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
 
     /// <summary>Requests that all pending data be sent. This method is thread-safe.</summary>
     /// <param name="inline">
-    /// True to send on the calling thread, or false to send on the thread pool. If another thread is already sending, that thread
+    /// True to send on the calling thread, or false to send on a worker thread. If another thread is already sending, that thread
     /// sends the data.
     /// </param>
     public void Request(bool inline)
@@ -59,15 +60,15 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
                         break;
                     if (inline)
                         Run(MaxInlineDatagrams);
-                    else if (!InlineWorkQueue.TryAddOnPool(this))
-                        ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+                    else if (!InlineWorkQueue.TryAddOnWorker(this))
+                        workers.Queue(this);
                     return;
             }
         }
     }
 
     /// <summary>
-    /// Sends the pending data on the thread pool. Does nothing if another thread has already taken over the send.
+    /// Sends the pending data on a worker thread. Does nothing if another thread has already taken over the send.
     /// </summary>
     public void Execute()
     {
@@ -89,7 +90,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
                 if (sendBatch(limit))
                     continue;
                 Volatile.Write(ref _state, Scheduled);
-                ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+                workers.Queue(this);
                 return;
             } while (Interlocked.CompareExchange(ref _state, Idle, Running) != Running);
         }

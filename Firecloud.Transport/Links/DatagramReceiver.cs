@@ -18,7 +18,7 @@ namespace Firecloud.Transport.Links;
 internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFaults faults)
 {
     private readonly HandshakeListener _handshakeListener = new(node);
-    private readonly InlineWorkQueue _inlineQueue = new();
+    private readonly InlineWorkQueue _inlineQueue = new() { Workers = node.Workers };
     private long _datagrams;
     private long _bytes;
     private volatile bool _isProcessing;

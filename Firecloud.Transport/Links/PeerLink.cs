@@ -54,7 +54,7 @@ internal sealed class PeerLink
         _node = node;
         _housekeepingAtUs = nowUs + HousekeepingIntervalUs;
         Budget = new LinkBudget(node.Clients);
-        _pump = new SendPump(SendBatch, Fail);
+        _pump = new SendPump(SendBatch, Fail, node.Workers);
         _peer = new KnownPeer(node, key, remote);
         _handles = new AssociationHandles(node, _peer, Budget, _pump);
         _sessions = new LinkSessions(node, this, _peer, _handles, Budget, nowUs);

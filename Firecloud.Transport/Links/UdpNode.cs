@@ -1,9 +1,3 @@
-// Composes the parts of a transport and runs its timer thread.
-//
-// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
-// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
-//
-// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
 using System.Net;
 using Akka.Actor;
 using Akka.Event;
@@ -11,6 +5,7 @@ using Akka.Remote.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Handshakes;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -20,6 +15,12 @@ using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
+// Composes the parts of a transport and runs its timer thread.
+//
+// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
+// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
+//
+// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
 
 namespace Firecloud.Transport.Links;
 
@@ -45,6 +46,7 @@ internal sealed class UdpNode
     {
         Settings = settings;
         Log = log;
+        Workers = Workers.Of(system.Scheduler);
         _socket = new UdpSocket(
             new IPEndPoint(bindAddress, settings.Port),
             settings.ReceiveBufferBytes,
@@ -93,6 +95,8 @@ internal sealed class UdpNode
     public VersionRange Versions { get; }
 
     public ILoggingAdapter Log { get; }
+
+    public Workers Workers { get; }
 
     public Address LocalAddress { get; }
 

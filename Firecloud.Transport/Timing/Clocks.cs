@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Firecloud.Transport.Dispatching;
 
 namespace Firecloud.Transport.Timing;
 
@@ -24,6 +25,10 @@ internal static class Clocks
 
     /// <summary>Returns the wall-clock time in milliseconds since the Unix epoch.</summary>
     public static long UnixMs(this TimeProvider time) => time.GetUtcNow().ToUnixTimeMilliseconds();
+
+    /// <summary>Returns an equivalent clock whose timers run on the given threads. A test's clock keeps its own timers.</summary>
+    public static TimeProvider RunTimersOn(this TimeProvider time, Workers workers) =>
+        time == TimeProvider.System ? workers.Timers : time;
 
     /// <summary>
     /// Creates a timer that is not running and does not capture the caller's async-local state, such as the current trace.

@@ -28,7 +28,7 @@ internal sealed class SharedTimer : IRunnable
     public SharedTimer(TimeProvider time)
     {
         _time = time;
-        _timer = time.CreateStoppedTimer(static timer => InlineWorkQueue.RunOnPool((SharedTimer)timer!), this);
+        _timer = time.CreateStoppedTimer(static timer => InlineWorkQueue.RunOnWorker((SharedTimer)timer!), this);
     }
 
     /// <summary>Schedules one run of a job after the given interval, which must be a small multiple of the tick period.</summary>

@@ -1,10 +1,11 @@
-// Implements Akka's scheduler with .NET timers, which sleep until the next deadline. Akka's default timer wheel ticks every 10 ms
-// even if nothing is due, which accounted for a quarter of the work of an idle node.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Dispatch;
 using Akka.Event;
+using Firecloud.Transport.Dispatching;
+// Implements Akka's scheduler with .NET timers, which sleep until the next deadline. Akka's default timer wheel ticks every 10 ms
+// even if nothing is due, which accounted for a quarter of the work of an idle node.
 
 namespace Firecloud.Transport.Timing;
 
@@ -13,16 +14,22 @@ namespace Firecloud.Transport.Timing;
 /// the interval starts when the previous run has finished. Repeated messages use a <see cref="SharedTimer"/> if their interval
 /// allows it.
 /// </summary>
-/// <param name="config">The configuration of the actor system, which this scheduler does not use.</param>
-/// <param name="log">The log that receives exceptions thrown by jobs.</param>
-internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
-    : SchedulerBase(config, log),
-        IDateTimeOffsetNowTimeProvider,
-        IDisposable
+internal sealed class SleepingScheduler : SchedulerBase, IDateTimeOffsetNowTimeProvider, IWorkerSource, IDisposable
 {
     // The scheduled jobs. The dictionary serves as a concurrent set, so its values are ignored.
     private readonly ConcurrentDictionary<Job, bool> _jobs = new();
     private volatile bool _isDisposed;
+
+    /// <param name="config">The configuration of the actor system.</param>
+    /// <param name="log">The log that receives exceptions thrown by jobs.</param>
+    public SleepingScheduler(Config config, ILoggingAdapter log)
+        : base(config, log)
+    {
+        Workers = config.GetBoolean("akka.scheduler.dedicated-thread") ? new DedicatedThread("firecloud-worker") : Workers.Pool;
+        SharedTimer = new SharedTimer(Workers.Timers);
+    }
+
+    public Workers Workers { get; }
 
     /// <summary>
     /// Gets or sets the clock that drives the timers. To use virtual time, set this property before starting a node or a client,
@@ -31,7 +38,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
     /// <summary>Gets or sets the timer that sends periodic messages. Actor systems that share a timer wake up together.</summary>
-    internal SharedTimer SharedTimer { get; set; } = new(TimeProvider.System);
+    internal SharedTimer SharedTimer { get; set; }
 
     /// <inheritdoc/>
     public override TimeSpan MonotonicClock => Time.GetElapsedTime(0);
@@ -141,7 +148,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             _action = action;
             _cancelable = cancelable;
             _sharesTimer = sharesTimer;
-            _timer = scheduler.Time.CreateStoppedTimer(static job => ((Job)job!).OnTimer(), this);
+            _timer = scheduler.Time.RunTimersOn(scheduler.Workers).CreateStoppedTimer(static job => ((Job)job!).OnTimer(), this);
         }
 
         public void Start(TimeSpan delay)

@@ -1,13 +1,14 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Microsoft.Extensions.Caching.Distributed;
 // An implementation of IDistributedCache. An operation that is refused or has an unknown outcome throws, so that callers never
 // mistake a failure for a cache miss or a successful write.
 //
 // A stored value starts with a one-byte tag, and ends with the cached data. Tag 0 has no further header. Tag 1 marks an entry
 // with both a sliding and an absolute expiration, and is followed by the absolute expiration as 8 bytes (milliseconds since the
 // Unix epoch). Tag 2 is a removal marker, which has no data and is read as a cache miss.
-using System.Buffers;
-using System.Buffers.Binary;
-using Firecloud.Client;
-using Microsoft.Extensions.Caching.Distributed;
 
 namespace Firecloud.Extensions;
 
@@ -105,20 +106,20 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     public async Task RemoveAsync(string key, CancellationToken token = default) =>
         await WaitForWriteAsync(client.DeleteAsync(GetKey(key), token), token).ConfigureAwait(false);
 
-    public byte[]? Get(string key) => GetAsync(key).GetAwaiter().GetResult();
+    public byte[]? Get(string key) => BlockingCaller.Run(() => GetAsync(key));
 
     public bool TryGet(string key, IBufferWriter<byte> destination) =>
-        TryGetAsync(key, destination).AsTask().GetAwaiter().GetResult();
+        BlockingCaller.Run(() => TryGetAsync(key, destination).AsTask());
 
     public void Set(string key, byte[] value, DistributedCacheEntryOptions options) =>
-        SetAsync(key, value, options).GetAwaiter().GetResult();
+        BlockingCaller.Run(() => SetAsync(key, value, options));
 
     public void Set(string key, ReadOnlySequence<byte> value, DistributedCacheEntryOptions options) =>
-        SetAsync(key, value, options).AsTask().GetAwaiter().GetResult();
+        BlockingCaller.Run(() => SetAsync(key, value, options).AsTask());
 
-    public void Refresh(string key) => RefreshAsync(key).GetAwaiter().GetResult();
+    public void Refresh(string key) => BlockingCaller.Run(() => RefreshAsync(key));
 
-    public void Remove(string key) => RemoveAsync(key).GetAwaiter().GetResult();
+    public void Remove(string key) => BlockingCaller.Run(() => RemoveAsync(key));
 
     // The client reports a write that was cancelled in flight as an unknown outcome, but the callers of IDistributedCache expect
     // OperationCanceledException. The inner exception preserves the outcome.

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Medallion.Threading;
 
 namespace Firecloud.Extensions;
@@ -37,19 +38,19 @@ internal sealed class FirecloudLockProvider(IFirecloudClient client, LockOptions
         public IDistributedSynchronizationHandle? TryAcquire(
             TimeSpan timeout = default,
             CancellationToken cancellationToken = default
-        ) => TryAcquireAsync(timeout, cancellationToken).AsTask().GetAwaiter().GetResult();
+        ) => BlockingCaller.Run(() => TryAcquireAsync(timeout, cancellationToken).AsTask());
 
         public IDistributedSynchronizationHandle Acquire(
             TimeSpan? timeout = null,
             CancellationToken cancellationToken = default
-        ) => AcquireAsync(timeout, cancellationToken).AsTask().GetAwaiter().GetResult();
+        ) => BlockingCaller.Run(() => AcquireAsync(timeout, cancellationToken).AsTask());
     }
 
     private sealed class Handle(IFirecloudLock heldLock) : IDistributedSynchronizationHandle
     {
         public CancellationToken HandleLostToken => heldLock.Lost;
 
-        public void Dispose() => DisposeAsync().AsTask().GetAwaiter().GetResult();
+        public void Dispose() => BlockingCaller.Run(() => DisposeAsync().AsTask());
 
         public ValueTask DisposeAsync() => heldLock.DisposeAsync();
     }

@@ -1,3 +1,7 @@
+using System.Xml.Linq;
+using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Microsoft.AspNetCore.DataProtection.Repositories;
 // Stores the ASP.NET Core Data Protection key ring as one XML document in a single Firecloud value, which each change replaces
 // atomically.
 //
@@ -5,9 +9,6 @@
 // temporarily be unable to decrypt the data of the others. A new key is therefore stored only if no other key has been added
 // since this instance last read the key ring. Data Protection reads the key ring again after creating a key, and uses the key
 // that it finds.
-using System.Xml.Linq;
-using Firecloud.Client;
-using Microsoft.AspNetCore.DataProtection.Repositories;
 
 namespace Firecloud.Extensions;
 
@@ -15,9 +16,9 @@ internal sealed class FirecloudXmlRepository(IFirecloudClient client, string nam
 {
     private volatile HashSet<string>? _knownIds;
 
-    public IReadOnlyCollection<XElement> GetAllElements() => ReadAsync().GetAwaiter().GetResult();
+    public IReadOnlyCollection<XElement> GetAllElements() => BlockingCaller.Run(ReadAsync);
 
-    public void StoreElement(XElement element, string friendlyName) => StoreAsync(element).GetAwaiter().GetResult();
+    public void StoreElement(XElement element, string friendlyName) => BlockingCaller.Run(() => StoreAsync(element));
 
     private async Task<List<XElement>> ReadAsync()
     {
