@@ -39,7 +39,8 @@ internal static class CompoundOperations
             var operation = change.Value is { } value
                 ? ClientOperations.CreateCompareAndSet(expected, value, change.Expiry)
                 : ClientOperations.CreateCompareAndDelete(expected);
-            var result = await WithRemainingTime().CallAsync(key, operation, r => r, cancellationToken).ConfigureAwait(false);
+            // Each write has the full timeout, because a write that ran out of time would have an unknown outcome.
+            var result = await store.CallAsync(key, operation, r => r, cancellationToken).ConfigureAwait(false);
             if (ResultConverter.IsApplied(result))
             {
                 // The response to a retried write may lack the expiration time. If the update did not change the expiration, copy
@@ -52,19 +53,16 @@ internal static class CompoundOperations
                     }
                     : entry;
             }
-            existing = result.ValueKnown
-                ? ResultConverter.ToEntry(result)
-                : await GetAsync(WithRemainingTime(), key, cancellationToken).ConfigureAwait(false);
-        }
-
-        StoreOperations WithRemainingTime() =>
-            store.Timeout - Stopwatch.GetElapsedTime(start) is var remaining && remaining > TimeSpan.Zero
-                ? store.WithTimeout(remaining > FirecloudClientOptions.MinTimeout ? remaining : FirecloudClientOptions.MinTimeout)
-                : throw new FirecloudRefusedException(
+            if (Stopwatch.GetElapsedTime(start) >= store.Timeout)
+                throw new FirecloudRefusedException(
                     RefusalReason.TimedOut,
-                    $"The update timed out after {store.Timeout.TotalMilliseconds:0} ms, for example because other clients kept "
+                    $"The update timed out after {store.Timeout.TotalMilliseconds:0} ms, because other clients kept "
                         + "modifying the key. Nothing was written. Try again later."
                 );
+            existing = result.ValueKnown
+                ? ResultConverter.ToEntry(result)
+                : await GetAsync(store, key, cancellationToken).ConfigureAwait(false);
+        }
     }
 
     private static Task<Entry?> GetAsync(StoreOperations store, StoreKey key, CancellationToken cancellationToken) =>
