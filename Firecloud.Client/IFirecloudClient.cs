@@ -465,7 +465,10 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     );
 
-    /// <summary>Acquires a distributed lock, and waits while another holder has it. Locks are not reentrant.</summary>
+    /// <summary>
+    /// Acquires a distributed lock, and waits while another holder has it. The waiting callers of all processes acquire the lock in
+    /// arrival order. Locks are not reentrant.
+    /// </summary>
     /// <param name="name">The name of the lock. Locks have their own namespace, so a key may have the same name.</param>
     /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>
     /// <param name="cancellationToken">A token that cancels waiting for the lock.</param>

@@ -4,9 +4,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Locks;
 
-/// <summary>Acquires distributed locks, and retries while a lock has another holder or the cluster is unavailable.</summary>
+/// <summary>Acquires distributed locks, and waits while a lock has another holder or the cluster is unavailable.</summary>
 internal static class FirecloudLocks
 {
+    private const int MinRetryDelayMs = 10;
     private const int MaxRetryDelayMs = 250;
 
     public static async Task<IFirecloudLock> LockAsync(
@@ -37,10 +38,13 @@ internal static class FirecloudLocks
         var key = LockKey.Create(name, options);
         var clock = Stopwatch.StartNew();
         var lastSuccess = TimeSpan.Zero;
-        for (var delayMs = 10; ; delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs))
+        var delayMs = MinRetryDelayMs;
+        while (true)
         {
+            var remainingMs = wait == Timeout.InfiniteTimeSpan ? int.MaxValue : (wait - clock.Elapsed).TotalMilliseconds;
+            var waitMs = (int)Math.Clamp(Math.Ceiling(remainingMs), 0, int.MaxValue);
             // Return an acquired lock even if the call was cancelled. Throwing would leak a lock that is renewed forever.
-            var result = await key.TryAcquireAsync(store, null, cancellationToken).ConfigureAwait(false);
+            var result = await key.TryAcquireAsync(store, null, waitMs, cancellationToken).ConfigureAwait(false);
             if (result is Done<FirecloudLock?>({ } acquired))
                 return acquired;
             lastSuccess = result.IsDone ? clock.Elapsed : lastSuccess;
@@ -51,7 +55,7 @@ internal static class FirecloudLocks
                 result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };
             if (hasTimedOut || isPermanent || cancellationToken.IsCancellationRequested || !store.IsOpen)
             {
-                key.ReleaseIfUnconfirmed(store);
+                key.Withdraw(store);
                 cancellationToken.ThrowIfCancellationRequested();
                 // If the wait ended early because the client was closed, throw. Returning null would wrongly imply that another
                 // holder had the lock for the entire wait.
@@ -59,8 +63,11 @@ internal static class FirecloudLocks
                     store.ThrowIfClosed();
                 return key.GetOverallResult(result).GetValueOrThrow();
             }
+            if (result.IsDone)
+                continue; // The shard owner has held back its response until the next attempt was due.
             await Task.Delay(Random.Shared.Next(delayMs / 2, delayMs + 1), cancellationToken)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs);
         }
     }
 }

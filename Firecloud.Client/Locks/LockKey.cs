@@ -15,6 +15,7 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
 
     private readonly StoreKey _key = StoreKey.ForLock(name);
     private bool _mayBeAcquired; // True if an attempt acquired the lock or had an unknown outcome.
+    private bool _mayBeQueued;
 
     public TimeSpan Lease { get; } = lease;
 
@@ -41,17 +42,23 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
     /// Makes one attempt to acquire the lock. If the outcome is unknown or the response takes half of the lease or more, the
     /// method renews the lock to confirm that it is held. A returned lock therefore has enough time left for its next renewal.
     /// </summary>
-    /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
+    /// <param name="store">The operations that send the requests.</param>
+    /// <param name="timeout">The timeout of each request, or null for the default.</param>
+    /// <param name="waitMs">How long the caller will keep trying. See <see cref="LockOperations.Acquire"/>.</param>
+    /// <param name="cancellationToken">A token that cancels the attempt.</param>
+    /// <returns>The lock, or a Done result whose value is null if another caller has the lock or is ahead in its queue.</returns>
     public async Task<FirecloudResult<FirecloudLock?>> TryAcquireAsync(
         StoreOperations store,
         TimeSpan? timeout,
+        int waitMs,
         CancellationToken cancellationToken
     )
     {
+        var acquire = WithLease(LockOperations.Acquire(holder, waitMs));
+        var pollTime = TimeSpan.FromMilliseconds(Math.Min(waitMs, LockOperations.MaxPollMs));
         var sentAt = store.Time.GetTimestamp();
-        var result = await store
-            .RunAsync(_key, WithLease(LockOperations.Acquire(holder)), timeout, cancellationToken)
-            .ConfigureAwait(false);
+        var result = await store.RunAsync(_key, acquire, (timeout ?? store.Timeout) + pollTime, cancellationToken).ConfigureAwait(false);
+        _mayBeQueued |= LockOperations.IsWait(acquire, result.Outcome);
         _mayBeAcquired |= result.Kind == ResultKind.Unknown || IsGranted();
         if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
         {
@@ -94,11 +101,12 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
     public void Renew(StoreOperations store, Action<OperationResult> onResult) => store.Submit(_key, Renewal, AttemptTimeout, onResult);
 
     /// <summary>
-    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock, the lock is released in the background.
+    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock or queued the caller, a release is sent in
+    /// the background.
     /// </summary>
-    public void ReleaseIfUnconfirmed(StoreOperations store)
+    public void Withdraw(StoreOperations store)
     {
-        if (_mayBeAcquired)
+        if (_mayBeAcquired || _mayBeQueued)
             _ = ReleaseAsync(store);
     }
 

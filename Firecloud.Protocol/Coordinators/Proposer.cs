@@ -213,6 +213,7 @@ internal sealed class Proposer
         _purger.OnTick();
         Context.ContendedKeys.OnTick(nowMs);
         Context.LockWaits.OnTick(nowMs);
+        Context.DistributedLocks.OnTick(nowMs);
         Calls.Retransmit(Reachability.Members, sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs);
         foreach (var read in Calls.PendingReads)
         {

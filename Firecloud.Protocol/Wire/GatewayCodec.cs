@@ -258,6 +258,8 @@ internal static class GatewayCodec
             writer.WriteBytes(operation.Expected);
         if (update.If == UpdateCondition.VersionEquals)
             writer.WriteVersion(operation.ExpectedVersion);
+        if (update.If == UpdateCondition.AbsentOrWait)
+            writer.WriteInt32(update.WaitMs);
         writer.WriteByte((byte)update.Change);
         if (HasOffset(update.Change))
             writer.WriteInt32(update.Offset);
@@ -269,9 +271,10 @@ internal static class GatewayCodec
 
     private static Operation ReadUpdate(ref ByteReader reader, byte flags, byte[]? value, out string? validationError)
     {
-        var condition = (UpdateCondition)reader.ReadEnum((byte)UpdateCondition.DigestDiffers);
+        var condition = (UpdateCondition)reader.ReadEnum((byte)UpdateCondition.AbsentOrWait);
         var expected = Update.ConditionUsesExpectedValue(condition) ? reader.ReadBytes() : null;
         var version = condition == UpdateCondition.VersionEquals ? ReadExpectedVersion(ref reader) : RecordVersion.None;
+        var waitMs = condition == UpdateCondition.AbsentOrWait ? reader.ReadInt32() : 0;
         var change = (UpdateChange)reader.ReadEnum((byte)UpdateChange.EditCollection);
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
@@ -281,6 +284,7 @@ internal static class GatewayCodec
             If = condition,
             Change = change,
             Offset = offset,
+            WaitMs = waitMs,
             Expiry = rule,
             ExpiryIf = (ExpiryConditions)reader.ReadByte(),
             ReturnsNew = (flags & ReturnsNew) != 0,

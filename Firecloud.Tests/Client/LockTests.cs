@@ -36,6 +36,33 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         Assert.Equal(tokens.Order(StringComparer.Ordinal), tokens);
     }
 
+    // The requests of one client arrive in the order of the calls, and the failed TryLockAsync shows that they have arrived.
+    [Fact]
+    public async Task Waiting_callers_of_all_clients_acquire_the_lock_in_arrival_order_and_skip_a_cancelled_one()
+    {
+        var first = await _client.LockAsync("ordered");
+        using var cancellation = new CancellationTokenSource();
+        var order = new List<int>();
+        var callers = new List<Task>();
+        for (var i = 0; i < 12; i++)
+        {
+            var client = i % 2 == 0 ? _client : fixture.Local;
+            callers.Add(TakeTurnAsync(client, i, i == 3 ? cancellation.Token : CancellationToken.None));
+            Assert.Null(await client.TryLockAsync("ordered"));
+        }
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => callers[3]);
+        await first.DisposeAsync();
+        await Task.WhenAll(callers.Where(caller => !caller.IsCanceled));
+        Assert.Equal([0, 1, 2, 4, 5, 6, 7, 8, 9, 10, 11], order);
+
+        async Task TakeTurnAsync(FirecloudClient client, int caller, CancellationToken cancellationToken)
+        {
+            await using var lockHandle = await client.LockAsync("ordered", cancellationToken);
+            order.Add(caller);
+        }
+    }
+
     [Fact]
     public async Task Lock_is_renewed_while_held_and_becomes_available_after_release()
     {

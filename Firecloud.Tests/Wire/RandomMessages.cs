@@ -403,7 +403,7 @@ internal sealed class RandomMessages(Random random)
     {
         var update = new Update
         {
-            If = (UpdateCondition)random.Next(1, 9),
+            If = (UpdateCondition)random.Next(1, 10),
             Change = (UpdateChange)random.Next(1, 14),
             Expiry = (ExpiryRule)random.Next(1, 5),
             ExpiryIf = (ExpiryConditions)random.Next(16),

@@ -116,7 +116,7 @@ public sealed class FirecloudLease : Lease, IDisposable
         {
             // An acquire attempt with an unknown outcome may have taken the lease, so release the lease and discard the holder
             // name. The next acquisition uses a new name, so that a delayed release request cannot remove its lease.
-            _pendingKey?.ReleaseIfUnconfirmed(_client.Operations);
+            _pendingKey?.Withdraw(_client.Operations);
             _pendingKey = null;
             if (Interlocked.Exchange(ref _heldLock, null) is { } heldLock)
                 await heldLock.DisposeAsync().ConfigureAwait(false);
@@ -154,7 +154,7 @@ public sealed class FirecloudLease : Lease, IDisposable
         var startedAt = store.Time.GetTimestamp();
         while (true)
         {
-            var result = await key.TryAcquireAsync(store, requestTimeout, CancellationToken.None).ConfigureAwait(false);
+            var result = await key.TryAcquireAsync(store, requestTimeout, waitMs: 0, CancellationToken.None).ConfigureAwait(false);
             requestTimeout = (budget - store.Time.GetElapsedTime(startedAt) - RetryDelay) / 2;
             var isPermanent =
                 result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };

@@ -62,10 +62,13 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
         {
             var deferred = state.DeferredReplies[i];
             var ready = deferred.IsConfirmed && context.Rules.Reads.IsChosen(deferred.Record, state.ChosenUpTo);
-            if (ready)
-                context.Outbox.Reply(deferred.PendingOperation.Origin, deferred.Reply);
-            else
+            var pending = deferred.PendingOperation;
+            if (!ready)
                 state.DeferredReplies[remaining++] = deferred;
+            else if (LockOperations.IsWait(pending.Request.Operation, deferred.Reply.Outcome))
+                context.DistributedLocks.Respond(pending, deferred.Reply, context.NowMs);
+            else
+                context.Outbox.Reply(pending.Origin, deferred.Reply);
         }
         state.DeferredReplies.Truncate(remaining);
     }

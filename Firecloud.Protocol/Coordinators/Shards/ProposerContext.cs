@@ -47,6 +47,7 @@ internal sealed class ProposerContext
         SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         Pages = previous?.Pages ?? new PageThrottle();
         LockWaits = new LockWaitTable(limits);
+        DistributedLocks = new DistributedLockQueues(Outbox);
         HandOvers = new HandOverTable(this);
         ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
@@ -118,6 +119,8 @@ internal sealed class ProposerContext
     public CellRouter? Router { get; set; }
 
     public LockWaitTable LockWaits { get; }
+
+    public DistributedLockQueues DistributedLocks { get; }
 
     public HandOverTable HandOvers { get; }
 

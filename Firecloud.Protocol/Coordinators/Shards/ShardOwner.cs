@@ -142,6 +142,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!_ballot.TryRelease())
             return;
         DeferredReplies.Clear();
+        context.DistributedLocks.OnStepDown(this, context.NowMs);
         context.Calls.RemoveAll(this);
         foreach (var state in _keys.States)
             Replies.Abandon(state, unsentStatus);
@@ -417,6 +418,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         {
             RenewsLock = LockOperations.IsRenewal(request.Key, request.Operation),
         };
+        if (LockNames.IsLockKey(request.Key.Span))
+            decision = context.DistributedLocks.Order(this, pendingOperation, decision, context.NowMs);
         // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
         // instead, so that a partially replicated write from an earlier attempt can never take effect.
         if (!decision.Writes && pendingOperation.IsFirstAttempt)
@@ -502,6 +505,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         context.ContendedKeys.OnWrite(state, record, pendingOperation?.Request, context.NowMs);
+        context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
         state.Latest = record;
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));

@@ -41,6 +41,9 @@ internal enum UpdateCondition : byte
 
     /// <summary>The value must be absent or have a digest that differs from <see cref="Operation.Expected"/>.</summary>
     DigestDiffers = 8,
+
+    /// <summary>The key must have no value. If the key is a lock, the caller queues for up to <see cref="Update.WaitMs"/>.</summary>
+    AbsentOrWait = 9,
 }
 
 /// <summary>
@@ -160,6 +163,8 @@ internal sealed record Update
     /// <summary>The length of a value's digest, in bytes.</summary>
     internal const int DigestBytes = 8;
 
+    private const int MaxWaiterNameBytes = 256;
+
     /// <summary>Gets the condition under which the update is applied.</summary>
     public UpdateCondition If { get; init; } = UpdateCondition.None;
 
@@ -171,6 +176,9 @@ internal sealed record Update
     /// <see cref="UpdateChange.SetBit"/>.
     /// </summary>
     public int Offset { get; init; }
+
+    /// <summary>Gets how long the caller of <see cref="UpdateCondition.AbsentOrWait"/> will wait, in milliseconds.</summary>
+    public int WaitMs { get; init; }
 
     /// <summary>Gets the change that the update makes to the expiration.</summary>
     public ExpiryRule Expiry { get; init; } = ExpiryRule.Keep;
@@ -192,7 +200,7 @@ internal sealed record Update
 
     /// <summary>Returns true if the given condition uses <see cref="Operation.Expected"/>.</summary>
     internal static bool ConditionUsesExpectedValue(UpdateCondition condition) =>
-        condition is UpdateCondition.ValueEquals or >= UpdateCondition.ValueDiffers;
+        condition is UpdateCondition.ValueEquals or (>= UpdateCondition.ValueDiffers and <= UpdateCondition.DigestDiffers);
 
     private bool ComparesDigests => If is UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers;
 
@@ -206,6 +214,8 @@ internal sealed record Update
                 ? $"The condition {If} {(UsesExpectedValue ? "requires" : "does not accept")} an expected value."
             : ComparesDigests && operation.Expected!.Length != DigestBytes
                 ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
+            : WaitMs > 0 && operation.Value?.Length > MaxWaiterNameBytes
+                ? $"The name of a waiting caller has {operation.Value.Length} bytes, but the limit is {MaxWaiterNameBytes}."
             : Offset < 0 ? $"The offset is {Offset}, but it must not be negative."
             : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
@@ -324,7 +334,7 @@ internal sealed record Update
         var isConditionMet = If switch
         {
             UpdateCondition.None => true,
-            UpdateCondition.Absent => record.Value is null,
+            UpdateCondition.Absent or UpdateCondition.AbsentOrWait => record.Value is null,
             UpdateCondition.Present => record.Value is not null,
             UpdateCondition.ValueEquals => IsExpected(operation, stringValue),
             UpdateCondition.VersionEquals => record.VisibleVersion == operation.ExpectedVersion,

@@ -6,6 +6,9 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class LockOperations
 {
+    /// <summary>The longest time for which the shard owner holds back its response to a waiting caller, in milliseconds.</summary>
+    public const int MaxPollMs = TransactionLock.MaxWaitMs;
+
     private static readonly Update AcquireUpdate = new()
     {
         If = UpdateCondition.Absent,
@@ -20,7 +23,23 @@ internal static class LockOperations
     };
 
     /// <summary>Creates an operation that acquires the lock if it is free. The caller must set the lease duration.</summary>
-    public static Operation Acquire(byte[] holder) => Operation.FromUpdate(AcquireUpdate, holder) with { IsLease = true };
+    /// <param name="holder">The unique name of the caller.</param>
+    /// <param name="waitMs">
+    /// How long the caller will keep trying, in milliseconds. If positive, a failed attempt queues the caller, and completes when
+    /// the caller should try again.
+    /// </param>
+    public static Operation Acquire(byte[] holder, int waitMs = 0)
+    {
+        var update = waitMs > 0 ? AcquireUpdate with { If = UpdateCondition.AbsentOrWait, WaitMs = waitMs } : AcquireUpdate;
+        return Operation.FromUpdate(update, holder) with { IsLease = true };
+    }
+
+    /// <summary>Returns true if an operation on the key of a lock tries to acquire it.</summary>
+    public static bool IsAcquire(Operation operation) =>
+        operation.Update is { If: UpdateCondition.Absent or UpdateCondition.AbsentOrWait, Change: UpdateChange.Set };
+
+    /// <summary>Returns true if a request with this outcome waits for another holder, so its duration is no latency.</summary>
+    public static bool IsWait(Operation operation, Outcome outcome) => outcome == Outcome.NotMatched && operation.Update is { WaitMs: > 0 };
 
     /// <summary>
     /// Creates an operation that extends the lease if the given holder has the lock. The caller must set the lease duration.
