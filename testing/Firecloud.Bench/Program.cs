@@ -1,11 +1,19 @@
 using System.CommandLine;
+using System.Globalization;
 using Firecloud.Bench.Bulk;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Latency;
+using Firecloud.Bench.Locks;
 using Firecloud.Bench.Persistence;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
+
+if (args is [LockCallers.CommandName, var address, var endAt])
+{
+    await LockCallers.RunAsync(address, long.Parse(endAt, CultureInfo.InvariantCulture));
+    return 0;
+}
 
 Suite[] suites =
 [
@@ -22,6 +30,7 @@ Suite[] suites =
     PersistenceBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
+    LocksBench.Suite,
     OverheadBench.Telemetry,
     OverheadBench.Idle,
     LossBench.Suite,

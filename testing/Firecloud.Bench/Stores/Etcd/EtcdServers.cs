@@ -27,6 +27,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
+    public string[] ClientUrls => Array.ConvertAll(_members, member => member.ClientUrl);
+
     /// <summary>Starts the members and waits until each has completed a put.</summary>
     /// <param name="directory">The directory for the data of the members.</param>
     /// <param name="count">The number of members.</param>
