@@ -48,8 +48,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// only read.
     /// </summary>
     /// <remarks>
-    /// This operation fails like a read, and is always safe to retry. A failed call may still have restarted the expiration. If the
-    /// renewal cannot be confirmed, for example because the storage is full, the key is only read, with a second timeout.
+    /// This operation fails like a read, and is always safe to retry. A failed call may still have restarted the expiration. If
+    /// the renewal cannot be confirmed, for example because the storage is full, the key is only read, with a second timeout.
     /// </remarks>
     /// <inheritdoc cref="GetAsync" path="/param|/returns|/exception"/>
     Task<Entry?> GetAndRenewAsync(StoreKey key, CancellationToken cancellationToken = default);
@@ -466,8 +466,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     );
 
     /// <summary>
-    /// Acquires a distributed lock, and waits while another holder has it. The waiting callers of all processes acquire the lock in
-    /// arrival order. Locks are not reentrant.
+    /// Acquires a distributed lock, and waits while another holder has it. The waiting callers of all processes acquire the lock
+    /// in arrival order. Locks are not reentrant.
     /// </summary>
     /// <param name="name">The name of the lock. Locks have their own namespace, so a key may have the same name.</param>
     /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>

@@ -16,6 +16,7 @@ using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
+
 // The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
 // provides reliability and ordering, and UdpNode owns the socket and the threads.
 //

@@ -6,6 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
+
 // An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
 // established in the background, and operations are queued until a node has responded or their timeout expires.
 

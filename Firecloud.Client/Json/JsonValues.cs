@@ -25,10 +25,7 @@ internal static class JsonValues
                 RefusalReason.WrongType,
                 $"The key has the type {entry.Type} instead of a JSON string. Read it with GetAsync."
             )
-        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version)
-        {
-            ExpiresAt = entry.ExpiresAt,
-        };
+        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version) { ExpiresAt = entry.ExpiresAt };
 
     /// <summary>
     /// Deserializes a value for a read-modify-write update. Throws if the stored JSON has a property that the type does not

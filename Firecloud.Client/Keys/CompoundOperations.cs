@@ -14,7 +14,10 @@ internal static class CompoundOperations
         // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
         // renewal, if the outcome of the renewal is unknown, or if it was refused because the disks are full.
         var needsRead =
-            result is { Kind: ResultKind.Done, ValueKnown: false } or { Kind: ResultKind.Unknown } or { Reason: RefusalCode.DiskFull };
+            result
+            is { Kind: ResultKind.Done, ValueKnown: false }
+                or { Kind: ResultKind.Unknown }
+                or { Reason: RefusalCode.DiskFull };
         return needsRead
             ? await GetAsync(store, key, cancellationToken).ConfigureAwait(false)
             : ResultConverter.ToResult(result, ResultConverter.ToEntry).GetValueOrThrow();

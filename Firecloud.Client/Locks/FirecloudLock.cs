@@ -3,6 +3,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Timing;
+
 // A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock
 // expires automatically unless the holder renews it.
 //

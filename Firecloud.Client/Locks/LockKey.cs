@@ -57,7 +57,9 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
         var acquire = WithLease(LockOperations.Acquire(holder, waitMs));
         var pollTime = TimeSpan.FromMilliseconds(Math.Min(waitMs, LockOperations.MaxPollMs));
         var sentAt = store.Time.GetTimestamp();
-        var result = await store.RunAsync(_key, acquire, (timeout ?? store.Timeout) + pollTime, cancellationToken).ConfigureAwait(false);
+        var result = await store
+            .RunAsync(_key, acquire, (timeout ?? store.Timeout) + pollTime, cancellationToken)
+            .ConfigureAwait(false);
         _mayBeQueued |= LockOperations.IsWait(acquire, result.Outcome);
         _mayBeAcquired |= result.Kind == ResultKind.Unknown || IsGranted();
         if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
@@ -98,7 +100,8 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
     /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
     /// <param name="store">The operations that send the request.</param>
     /// <param name="onResult">Receives the result, and must neither block nor throw.</param>
-    public void Renew(StoreOperations store, Action<OperationResult> onResult) => store.Submit(_key, Renewal, AttemptTimeout, onResult);
+    public void Renew(StoreOperations store, Action<OperationResult> onResult) =>
+        store.Submit(_key, Renewal, AttemptTimeout, onResult);
 
     /// <summary>
     /// Cleans up after a failed acquisition. If any attempt may have acquired the lock or queued the caller, a release is sent in

@@ -72,13 +72,15 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     [Fact]
     public async Task Json_operations_agree_with_the_serializer_for_generated_values_and_contracts()
     {
-        var contracts = Gen.OneOfConst(
+        JsonSerializerOptions[] options =
+        [
             JsonSerializerOptions.Web,
             JsonSerializerOptions.Default,
             OrderContext.Default.Options,
             new JsonSerializerOptions(JsonSerializerOptions.Web) { IncludeFields = true },
-            new JsonSerializerOptions(JsonSerializerOptions.Default) { PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower }
-        );
+            new JsonSerializerOptions(JsonSerializerOptions.Default) { PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower },
+        ];
+        var contracts = Gen.Int[0, options.Length - 1].Select(index => options[index]);
         var carts = Gen.Select(Gen.String.AlphaNumeric, Gen.Int.Array[0, 4], Cart.Create);
         await Gen.Select(carts, contracts, contracts).SampleAsync(CheckAsync, iter: 200, threads: 1);
 

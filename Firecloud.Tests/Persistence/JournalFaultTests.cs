@@ -90,7 +90,9 @@ public sealed class JournalFaultTests : IAsyncLifetime
         foreach (var message in new object[] { "1", "2", new byte[2 << 20], "4", "5" })
             await first.Ask(message, Deadline);
         foreach (var sequenceNr in lost)
-            Assert.True(await _cluster.Client.DeleteAsync(PersistenceKeys.At(new PersistenceKeys(Prefix).Events("e"), sequenceNr)));
+            Assert.True(
+                await _cluster.Client.DeleteAsync(PersistenceKeys.At(new PersistenceKeys(Prefix).Events("e"), sequenceNr))
+            );
 
         var outcome = new TaskCompletionSource<Exception?>(TaskCreationOptions.RunContinuationsAsynchronously);
         Start(message =>
@@ -100,7 +102,11 @@ public sealed class JournalFaultTests : IAsyncLifetime
         });
         // The bound is the rejected number, so the query must look beyond it to tell it from a lost event.
         var query = Queries.CurrentEventsByPersistenceId("e", 0, lost is [] ? 3 : 5).RunForeach(_ => { }, _system);
-        Exception?[] errors = [await outcome.Task.WaitAsync(Deadline), await Record.ExceptionAsync(() => query.WaitAsync(Deadline))];
+        Exception?[] errors =
+        [
+            await outcome.Task.WaitAsync(Deadline),
+            await Record.ExceptionAsync(() => query.WaitAsync(Deadline)),
+        ];
 
         Assert.All(errors, error => Assert.Equal(expectedError, error?.Message.Split(" are missing")[0]));
     }

@@ -117,9 +117,7 @@ public sealed class InlineWorkQueueTests
             order.Enqueue("second");
             done.SetResult();
         });
-        Workers.Pool.QueueChain(
-            new WorkItem(() => order.Enqueue(InlineWorkQueue.TryAdd(second) ? "first" : "no inline queue"))
-        );
+        Workers.Pool.QueueChain(new WorkItem(() => order.Enqueue(InlineWorkQueue.TryAdd(second) ? "first" : "no inline queue")));
         await done.Task.WaitAsync(UdpSystem.Timeout);
         Assert.Equal(["first", "second"], order);
     }

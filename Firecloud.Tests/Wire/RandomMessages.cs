@@ -410,6 +410,8 @@ internal sealed class RandomMessages(Random random)
             ReturnsNew = NextBool(),
             RequiresString = NextBool(),
         };
+        if (update.If == UpdateCondition.AbsentOrWait)
+            update = update with { WaitMs = random.Next() };
         if (update.Change is UpdateChange.SetRange or UpdateChange.SetBit)
             update = update with { Offset = (int)(NextUInt64() >> 33) };
         var field = (Name: Bytes(20), Value: Bytes(20));

@@ -13,7 +13,7 @@ internal sealed class InlineExecutorConfigurator(Config config, IDispatcherPrere
     : ExecutorServiceConfigurator(config, prerequisites)
 {
     /// <inheritdoc/>
-    public override ExecutorService Produce(string id) => 
+    public override ExecutorService Produce(string id) =>
         new InlineExecutor(id, Config.GetBoolean("receive-thread", true), Workers.Of(Prerequisites.Scheduler));
 
     private sealed class InlineExecutor(string id, bool usesReceiveThread, Workers workers) : ExecutorService(id)

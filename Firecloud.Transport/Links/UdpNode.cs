@@ -15,6 +15,7 @@ using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
+
 // Composes the parts of a transport and runs its timer thread.
 //
 // DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.

@@ -154,7 +154,8 @@ public sealed class FirecloudLease : Lease, IDisposable
         var startedAt = store.Time.GetTimestamp();
         while (true)
         {
-            var result = await key.TryAcquireAsync(store, requestTimeout, waitMs: 0, CancellationToken.None).ConfigureAwait(false);
+            var result = await key.TryAcquireAsync(store, requestTimeout, waitMs: 0, CancellationToken.None)
+                .ConfigureAwait(false);
             requestTimeout = (budget - store.Time.GetElapsedTime(startedAt) - RetryDelay) / 2;
             var isPermanent =
                 result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };

@@ -75,7 +75,9 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
             else if (await isStaleAsync())
                 ThrowDeleted(persistenceId, fromSequenceNr);
         }
-        var events = _store.ReadHistoryAsync(head, fromSequenceNr, toSequenceNr, max, first => ThrowDeleted(persistenceId, first));
+        var events = _store.ReadHistoryAsync(head, fromSequenceNr, toSequenceNr, max, first =>
+            ThrowDeleted(persistenceId, first)
+        );
         var windowEvents = 0;
         var windowBytes = 0;
         await foreach (var (sequenceNr, entry) in events)

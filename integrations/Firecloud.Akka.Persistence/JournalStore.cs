@@ -44,7 +44,9 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         if (next > last)
             yield break;
         // If the last numbers are absent, only the event after them shows whether they were rejected, so the range is not cut off.
-        await foreach (var (key, entry) in ReadEventsAsync(head.PersistenceId, next, head.Highest, Math.Min(max, last - next + 1)))
+        await foreach (
+            var (key, entry) in ReadEventsAsync(head.PersistenceId, next, head.Highest, Math.Min(max, last - next + 1))
+        )
         {
             var sequenceNr = PersistenceKeys.GetNumber(key);
             if (sequenceNr > next)

@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Microsoft.Extensions.Caching.Distributed;
+
 // An implementation of IDistributedCache. An operation that is refused or has an unknown outcome throws, so that callers never
 // mistake a failure for a cache miss or a successful write.
 //

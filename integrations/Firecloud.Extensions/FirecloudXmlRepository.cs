@@ -2,6 +2,7 @@ using System.Xml.Linq;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Microsoft.AspNetCore.DataProtection.Repositories;
+
 // Stores the ASP.NET Core Data Protection key ring as one XML document in a single Firecloud value, which each change replaces
 // atomically.
 //

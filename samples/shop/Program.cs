@@ -14,6 +14,7 @@ var host = settings["address"] ?? "127.0.0.1"; // The address at which the other
 var lease = new FirecloudLeaseOption();
 var byCart = HashCodeMessageExtractor.Create(30, message => (message as ICartMessage)?.CartId);
 
+// The two AddHocon calls speed up and automate the recovery from crashes. They require a lease on every region and singleton.
 builder.Services.AddAkka("shop", akka =>
     akka.WithFirecloud(settings.GetConnectionString("Firecloud") ?? "127.0.0.1:8808")
         .WithFirecloudBootstrap("shop")
@@ -21,7 +22,6 @@ builder.Services.AddAkka("shop", akka =>
         .WithRemoting(host, settings.GetValue("remoting-port", 0))
         .WithAkkaManagement(host, settings.GetValue("management-port", 8558))
         .WithClustering(new ClusterOptions { SplitBrainResolver = new LeaseMajorityOption { LeaseImplementation = lease } })
-        // These settings require a lease on every shard region and singleton.
         .AddHocon("akka.discovery.firecloud.replace-unresponsive-cluster = on", HoconAddMode.Prepend)
         .AddHocon("akka.cluster { split-brain-resolver.stable-after = 10s, down-removal-margin = 1s }", HoconAddMode.Prepend)
         .WithShardRegion<Cart>(

@@ -39,7 +39,8 @@ internal static class LockOperations
         operation.Update is { If: UpdateCondition.Absent or UpdateCondition.AbsentOrWait, Change: UpdateChange.Set };
 
     /// <summary>Returns true if a request with this outcome waits for another holder, so its duration is no latency.</summary>
-    public static bool IsWait(Operation operation, Outcome outcome) => outcome == Outcome.NotMatched && operation.Update is { WaitMs: > 0 };
+    public static bool IsWait(Operation operation, Outcome outcome) =>
+        outcome == Outcome.NotMatched && operation.Update is { WaitMs: > 0 };
 
     /// <summary>
     /// Creates an operation that extends the lease if the given holder has the lock. The caller must set the lease duration.

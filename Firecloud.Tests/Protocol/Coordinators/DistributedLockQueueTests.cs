@@ -114,7 +114,11 @@ public sealed class DistributedLockQueueTests
     }
 
     private static Operation CreateAcquire(string name, int waitMs) =>
-        LockOperations.Acquire(Make.Bytes(name), waitMs) with { ExpiresAt = LeaseMs, ExpiresFromNow = true };
+        LockOperations.Acquire(Make.Bytes(name), waitMs) with
+        {
+            ExpiresAt = LeaseMs,
+            ExpiresFromNow = true,
+        };
 
     private string Acquire(string name, int waitMs = int.MaxValue)
     {
