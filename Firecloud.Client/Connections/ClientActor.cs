@@ -1,7 +1,3 @@
-// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
-// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
-//
-// This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Protocol.Cells;
@@ -10,10 +6,16 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
+
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
+// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
+//
+// This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
 
 namespace Firecloud.Client.Connections;
 
@@ -24,6 +26,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private const int DiscoveryIntervalMs = 250;
     private const int RoundsPerRediscovery = 8; // Unresponsive seeds are retried less often while a member is available.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxFlushDeferral = TimeSpan.FromMilliseconds(5);
 
     private readonly SeedNodes _seeds;
     private readonly RemoteActors _remoteActors;
@@ -33,6 +36,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly TimeProvider _time = Context.System.Time();
     private readonly ulong _clientId = RandomId.Next();
     private readonly RequestReporter _reporter;
+    private readonly DeferredFlush _deferredFlush = new(Context.Self, Workers.Of(Context.System.Scheduler));
     private Gateway? _gateway;
     private CellLinks? _links;
     private CellLink? _contactCell; // The cell that receives client statistics and requests that any node can serve.
@@ -45,6 +49,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private bool _isMembershipStale;
     private bool _isHedgeCheckScheduled;
     private bool _isFlushScheduled;
+    private long? _flushDeferredAt;
 
     public ClientActor(IReadOnlyList<Member> seeds, FirecloudClientOptions options, Action<Membership> publish)
     {
@@ -117,6 +122,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _isFlushScheduled = false;
                 SendPendingRequests(_links!);
                 return;
+            case DeferredFlush:
+                _flushDeferredAt = null;
+                SendPendingRequests(_links!);
+                return;
             // This case comes last, because an interface type test costs more than all the other tests.
             case IReadOnlyList<PendingRequest> batch:
                 foreach (var item in batch)
@@ -129,10 +138,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_isMembershipStale && _links is not null)
             Publish(_links);
         ScheduleHedgeCheck();
-        if (_isFlushScheduled || _gateway is null)
-            return;
-        _isFlushScheduled = true;
-        Self.Tell(Flush.Instance, ActorRefs.NoSender);
+        if (!_isFlushScheduled && _gateway is not null)
+            ScheduleFlush(isAfterResponse: message is Frame);
     }
 
     protected override void PostStop()
@@ -140,6 +147,22 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         FrameFastPath.For(Context.System).Unregister(Self);
         _gateway?.Close("The client was closed.");
         SendReports();
+    }
+
+    // After a response, the flush is deferred through the thread pool. The continuations of the completed calls are queued first
+    // and often submit new requests, which are then sent in one batch. While that flush is overdue, the pool is bypassed.
+    private void ScheduleFlush(bool isAfterResponse)
+    {
+        if (_flushDeferredAt is null && isAfterResponse)
+        {
+            _flushDeferredAt = Stopwatch.GetTimestamp();
+            ThreadPool.UnsafeQueueUserWorkItem(_deferredFlush, preferLocal: false);
+        }
+        else if (_flushDeferredAt is not { } deferredAt || Stopwatch.GetElapsedTime(deferredAt) > MaxFlushDeferral)
+        {
+            _isFlushScheduled = true;
+            Self.Tell(Flush.Instance, ActorRefs.NoSender);
+        }
     }
 
     private void SubmitRequest(PendingRequest request)
@@ -288,4 +311,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     }
 
     private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
+
+    /// <summary>A work item that sends itself to the actor.</summary>
+    private sealed class DeferredFlush(IActorRef actor, Workers workers) : IThreadPoolWorkItem
+    {
+        public void Execute() => InlineWorkQueue.TellInline(actor, this, workers);
+    }
 }

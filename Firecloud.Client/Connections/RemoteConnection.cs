@@ -4,6 +4,7 @@ using Akka.Configuration;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -33,6 +34,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private readonly TaskCompletionSource _responded = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Task _connecting;
     private volatile IActorRef? _actor;
+    private volatile Workers _workers = Workers.Pool;
     private volatile Membership _membership;
     private volatile Exception? _lastError; // The most recent error that prevented the creation of the actor system.
     private volatile bool _isConnected;
@@ -84,13 +86,13 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     public void Submit(PendingRequest request)
     {
         if (_isConnected || !TryQueueOrRefuse(request))
-            _actor!.Tell(request, ActorRefs.NoSender);
+            InlineWorkQueue.TellInline(_actor!, request, _workers);
     }
 
     public void Submit(IReadOnlyList<PendingRequest> requests)
     {
         if (_isConnected)
-            _actor!.Tell(requests, ActorRefs.NoSender);
+            InlineWorkQueue.TellInline(_actor!, requests, _workers);
         else
             foreach (var request in requests)
                 Submit(request);
@@ -190,6 +192,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
                 _responded.TrySetResult();
         };
         var props = Props.Create(() => new ClientActor(Seeds, _options, publish));
+        _workers = Workers.Of(system.Scheduler);
         _actor = system.ActorOf(props.WithDispatcher(FrameFastPath.InlineDispatcherId));
         return system;
     }

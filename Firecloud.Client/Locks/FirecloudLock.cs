@@ -124,7 +124,7 @@ internal sealed class FirecloudLock : IFirecloudLock
         _store.Watches.LockWatchSlots.Release();
     }
 
-    // A renewal is scheduled relative to when the previous request was sent, because the client measures the lease from that time.
+    // The interval starts when the previous request was sent, because the client measures the lease from that time.
     private void ScheduleRenewal(long sentAt, TimeSpan interval)
     {
         var delay = interval - _time.GetElapsedTime(sentAt);

@@ -129,7 +129,7 @@ public sealed class InlineWorkQueueTests
         RunOnNewThread(TimeSpan.MaxValue, queue =>
         {
             Assert.False(InlineWorkQueue.TryAddOnWorker(work));
-            InlineWorkQueue.RunOnWorker(new WorkItem(() => Assert.True(InlineWorkQueue.TryAddOnWorker(work))));
+            InlineWorkQueue.RunOnWorker(new WorkItem(() => Assert.True(InlineWorkQueue.TryAddOnWorker(work))), Workers.Pool);
             Assert.False(InlineWorkQueue.TryAddOnWorker(work));
             queue.BindToCurrentThread();
             Assert.False(InlineWorkQueue.TryAddOnWorker(work));

@@ -50,13 +50,12 @@ internal sealed class DedicatedThread(string name) : Workers
 
     private void Run()
     {
-        InlineWorkQueue.BindWorker(this);
         while (TryTake(out var timer, out var work))
         {
             if (timer is not null)
                 timer.Fire();
             else
-                InlineWorkQueue.RunOnWorker(work!);
+                InlineWorkQueue.RunOnWorker(work!, this);
         }
     }
 

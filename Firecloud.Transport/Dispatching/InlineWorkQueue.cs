@@ -1,11 +1,13 @@
+using System.Diagnostics;
+using Akka.Actor;
+using Akka.Dispatch;
+
 // Runs actors inline on the receive thread. At the end of each iteration of the receive loop, the actors process the messages
 // received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
 // request and its response.
 //
 // Each queue belongs to one thread. An actor that receives a local message runs on a worker thread instead. That thread then
 // has its own queue, so that the recipients of that actor's messages run on the same thread.
-using System.Diagnostics;
-using Akka.Dispatch;
 
 namespace Firecloud.Transport.Dispatching;
 
@@ -34,17 +36,14 @@ internal sealed class InlineWorkQueue
     /// </summary>
     public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
 
-    /// <summary>Gets the threads that take over the work that exceeds the time limit.</summary>
-    public Workers Workers { get; init; } = Workers.Pool;
+    /// <summary>Gets or sets the threads that take over the work that exceeds the time limit.</summary>
+    public Workers Workers { get; set; } = Workers.Pool;
 
     /// <summary>Gets whether the calling thread runs actors inline, and so must not block.</summary>
     public static bool IsInlineThread => _current is not null;
 
     /// <summary>Binds this queue to the calling receive thread.</summary>
     public void BindToCurrentThread() => _current = this;
-
-    /// <summary>Declares that the calling thread belongs to the given workers instead of the thread pool.</summary>
-    public static void BindWorker(Workers workers) => _workerQueue = new InlineWorkQueue { Workers = workers };
 
     /// <summary>Queues work to run at the end of the calling thread's current iteration.</summary>
     /// <returns>False if the calling thread has no inline work queue.</returns>
@@ -66,7 +65,7 @@ internal sealed class InlineWorkQueue
     /// <returns>False if the calling thread is not a receive thread.</returns>
     public static bool TryDefer(SendPump pump)
     {
-        // Only the receive thread defers sends, in order to combine them with acknowledgements. A worker thread sends immediately.
+        // Only the receive thread defers sends, in order to combine them with acknowledgements. A worker sends immediately.
         if (_current is not { } queue || queue == _workerQueue)
             return false;
         if (!queue._pumps.Contains(pump))
@@ -90,10 +89,12 @@ internal sealed class InlineWorkQueue
         MoveToWorkers(); // A send can end a session and thereby queue more actor work, which must not stay in this queue.
     }
 
-    /// <summary>Runs work on the calling worker thread, followed by any inline work that it triggers.</summary>
-    public static void RunOnWorker(IRunnable work)
+    /// <summary>Runs work on the calling thread, followed by any inline work that it triggers.</summary>
+    /// <param name="work">The work.</param>
+    /// <param name="workers">The threads that take over the work that exceeds the time limit.</param>
+    public static void RunOnWorker(IRunnable work, Workers workers)
     {
-        var queue = _current = _workerQueue ??= new InlineWorkQueue();
+        var queue = Enter(workers);
         try
         {
             queue._work.Enqueue(work);
@@ -103,6 +104,32 @@ internal sealed class InlineWorkQueue
         {
             _current = null;
         }
+    }
+
+    /// <summary>Sends a message. If the actor is idle and runs inline, the calling thread runs it as a worker.</summary>
+    /// <param name="actor">The recipient.</param>
+    /// <param name="message">The message.</param>
+    /// <param name="workers">The threads that take over the work that exceeds the time limit.</param>
+    public static void TellInline(IActorRef actor, object message, Workers workers)
+    {
+        var queue = IsInlineThread ? null : Enter(workers);
+        try
+        {
+            actor.Tell(message, ActorRefs.NoSender);
+            queue?.Run();
+        }
+        finally
+        {
+            if (queue is not null)
+                _current = null;
+        }
+    }
+
+    private static InlineWorkQueue Enter(Workers workers)
+    {
+        var queue = _current = _workerQueue ??= new InlineWorkQueue();
+        queue.Workers = workers;
+        return queue;
     }
 
     private void MoveToWorkers()

@@ -25,7 +25,7 @@ internal class Workers
 
     /// <summary>Queues work. Any further work that it triggers runs inline on the same thread.</summary>
     public virtual void QueueChain(IRunnable work) =>
-        ThreadPool.UnsafeQueueUserWorkItem(InlineWorkQueue.RunOnWorker, work, preferLocal: false);
+        ThreadPool.UnsafeQueueUserWorkItem(static work => InlineWorkQueue.RunOnWorker(work, Pool), work, preferLocal: false);
 }
 
 /// <summary>A scheduler that selects the <see cref="Dispatching.Workers"/> of its actor system.</summary>

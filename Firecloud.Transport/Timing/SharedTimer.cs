@@ -25,10 +25,10 @@ internal sealed class SharedTimer : IRunnable
     private readonly PriorityQueue<Action, long> _jobsByDueMs = new();
     private bool _isTicking;
 
-    public SharedTimer(TimeProvider time)
+    public SharedTimer(TimeProvider time, Workers workers)
     {
         _time = time;
-        _timer = time.CreateStoppedTimer(static timer => InlineWorkQueue.RunOnWorker((SharedTimer)timer!), this);
+        _timer = time.RunTimersOn(workers).CreateStoppedTimer(_ => InlineWorkQueue.RunOnWorker(this, workers), this);
     }
 
     /// <summary>Schedules one run of a job after the given interval, which must be a small multiple of the tick period.</summary>

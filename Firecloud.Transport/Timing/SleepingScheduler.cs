@@ -27,7 +27,7 @@ internal sealed class SleepingScheduler : SchedulerBase, IDateTimeOffsetNowTimeP
         : base(config, log)
     {
         Workers = config.GetBoolean("akka.scheduler.dedicated-thread") ? new DedicatedThread("firecloud-worker") : Workers.Pool;
-        SharedTimer = new SharedTimer(Workers.Timers);
+        SharedTimer = new SharedTimer(TimeProvider.System, Workers);
     }
 
     public Workers Workers { get; }

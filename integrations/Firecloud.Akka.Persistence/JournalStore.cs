@@ -43,7 +43,7 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         last = Math.Min(last, head.Highest);
         if (next > last)
             yield break;
-        // If the last numbers are absent, only the event after them shows whether they were rejected, so the range is not cut off.
+        // The range extends beyond the last number, because only the next event shows whether an absent one was rejected.
         await foreach (
             var (key, entry) in ReadEventsAsync(head.PersistenceId, next, head.Highest, Math.Min(max, last - next + 1))
         )

@@ -1,7 +1,7 @@
 // Orders the callers that wait for distributed locks (see "Waiting for a lock" in docs/internals/protocol.md).
 //
-// The queues can only fail an attempt or delay a response, so mutual exclusion does not depend on them. A lock is never granted to
-// a waiting request, because its caller may have died, and the lock would then be blocked for a whole lease.
+// The queues can only fail an attempt or delay a response, so mutual exclusion does not depend on them. A lock is never granted
+// to a waiting request, because its caller may have died, and the lock would then be blocked for a whole lease.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class LockOperations
 {
-    /// <summary>The longest time for which the shard owner holds back its response to a waiting caller, in milliseconds.</summary>
+    /// <summary>The longest time that the shard owner holds back its response to a waiting caller, in milliseconds.</summary>
     public const int MaxPollMs = TransactionLock.MaxWaitMs;
 
     private static readonly Update AcquireUpdate = new()

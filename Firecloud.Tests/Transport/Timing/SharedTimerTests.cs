@@ -11,7 +11,7 @@ public sealed class SharedTimerTests
     private readonly SharedTimer _timer;
     private int _nowMs;
 
-    public SharedTimerTests() => _timer = new SharedTimer(_time);
+    public SharedTimerTests() => _timer = new SharedTimer(_time, Workers.Pool);
 
     [Fact]
     public void SharedTimer_aligns_jobs_to_the_nearest_tick_and_then_keeps_their_intervals()
