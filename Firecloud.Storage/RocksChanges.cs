@@ -194,4 +194,8 @@ internal sealed class RocksChanges
         if (time != 0)
             batch.Put(RocksLayout.ExpiryKey(time, entry.Shard, key.Leaf, key.Span), RocksLayout.EmptyPayload());
     }
+
+    /// <summary>Returns true if neither change set contains the key, so that its rows on disk are current.</summary>
+    public static bool IsSynced(RocksChanges syncing, RocksChanges pending, Key key) =>
+        !syncing.Records.ContainsKey(key) && !pending.Records.ContainsKey(key);
 }

@@ -120,7 +120,7 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
             if (keys.Count == maxCount)
                 break;
             var key = new Key(rowKey[RocksLayout.PrefixLength..]);
-            if (key != after && !syncing.Records.ContainsKey(key) && !pending.Records.ContainsKey(key))
+            if (key != after && RocksChanges.IsSynced(syncing, pending, key))
                 keys.Add(key);
         }
         var syncedKeys = keys.Count;

@@ -283,13 +283,11 @@ internal sealed class RocksRecordStore : IOpenStore
         var found = new List<TombstoneRow>();
         foreach (var (key, stored) in RocksChanges.Combine(_syncing, EnsureUsable(_pending), key => key.Shard(_shards) == shard))
         {
-            if (stored.Record.IsTombstone && GetRow(key).AsSpan().SequenceCompareTo(start) >= 0)
-                found.Add(new TombstoneRow(GetRow(key), key, stored.Record.Version));
+            if (stored.Record.IsTombstone && GetRow(key) is var row && row.AsSpan().SequenceCompareTo(start) >= 0)
+                found.Add(new TombstoneRow(row, key, stored.Record.Version));
         }
         var onDisk = ScanTombstones(prefix, start);
-        found.AddRange(
-            onDisk.Where(t => !_pending.Records.ContainsKey(t.Key) && !_syncing.Records.ContainsKey(t.Key)).Take(maxCount)
-        );
+        found.AddRange(onDisk.Where(t => RocksChanges.IsSynced(_syncing, _pending, t.Key)).Take(maxCount));
         found.Sort((left, right) => left.Row.AsSpan().SequenceCompareTo(right.Row));
         var page = new (Key, RecordVersion)[Math.Min(found.Count, maxCount)];
         for (var i = 0; i < page.Length; i++)

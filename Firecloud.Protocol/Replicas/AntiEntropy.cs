@@ -481,8 +481,10 @@ internal sealed class AntiEntropy(
         {
             for (var leaf = 0; leaf < remote.Hashes.Count && leaf < MerkleTree.LeafCount; leaf++)
             {
-                if (leaves.Count < MaxLeaves && store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
+                if (store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
                     leaves.Add((remote.Shard, leaf));
+                if (leaves.Count == MaxLeaves)
+                    return [.. leaves];
             }
         }
         return [.. leaves];
