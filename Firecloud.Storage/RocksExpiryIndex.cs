@@ -80,7 +80,7 @@ internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
         {
             directory.VerifyChecksum(row, value);
             var key = GetKey(row);
-            if (!pending.Records.ContainsKey(key) && !syncing.Records.ContainsKey(key))
+            if (RocksChanges.IsSynced(syncing, pending, key))
                 found.Add(row);
             if (found.Count == maxCount)
                 break;

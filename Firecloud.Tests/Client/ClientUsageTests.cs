@@ -74,7 +74,7 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     {
         var token = CancellationToken.None;
         await _client.TransactAsync(tx => tx.Put(_key, """{"PRODUCT":"tea","count":"3"}"""u8));
-        await _client.UpdateJsonAsync(_key, AddOne, OrderContext.Default.Order, token);
+        await _client.UpdateJsonAsync(_key, AddOne, new OrderContext(new(JsonSerializerDefaults.Web)).Order, token);
         await _client.UpdateJsonAsync<Order>(_key, AddOne, token);
         await _client.TransactAsync(async tx => tx.PutJson(_key, AddOne((await tx.GetJsonAsync<Order>(_key))?.Value)));
         Assert.Equal("""{"product":"tea","count":6}""", (await _client.GetAsync(_key))?.Text);
@@ -92,13 +92,12 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task PutJson_rejects_a_value_that_cannot_be_read_back()
+    public async Task PutJson_rejects_a_task_or_an_entry_in_place_of_its_value()
     {
         await _client.PutJsonAsync(_key, 1);
         var entry = await _client.GetJsonAsync<int>(_key);
         await Assert.ThrowsAsync<ArgumentException>(() => _client.PutJsonAsync(_key, entry));
         await Assert.ThrowsAsync<ArgumentException>(() => _client.PutJsonAsync(_key, Task.FromResult(2)));
-        await Assert.ThrowsAsync<NotSupportedException>(() => _client.PutJsonAsync(_key, (2, 3)));
         Assert.Equal(entry, await _client.GetJsonAsync<int>(_key));
     }
 

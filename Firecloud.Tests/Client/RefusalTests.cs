@@ -66,12 +66,12 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task GetAndRenew_returns_Unknown_when_the_renewal_succeeds_but_reading_the_value_fails()
+    public async Task GetAndRenew_fails_like_a_read_when_the_renewal_succeeds_but_reading_the_value_fails()
     {
         var renewing = _node.Client.GetAndRenewAsync("k").AsResult();
         await _node.RespondAsync(ScriptedNode.Applied() with { ValueKnown = false });
         await _node.RespondAsync(ScriptedNode.NoQuorum);
-        Assert.IsType<Unknown<Entry?>>(await renewing);
+        Assert.IsType<Refused<Entry?>>(await renewing);
     }
 }
 
