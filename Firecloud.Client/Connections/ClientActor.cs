@@ -315,6 +315,6 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     /// <summary>A work item that sends itself to the actor.</summary>
     private sealed class DeferredFlush(IActorRef actor, Workers workers) : IThreadPoolWorkItem
     {
-        public void Execute() => InlineWorkQueue.TellInline(actor, this, workers);
+        public void Execute() => InlineWorkQueue.SendInline(actor, this, workers);
     }
 }

@@ -86,13 +86,13 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     public void Submit(PendingRequest request)
     {
         if (_isConnected || !TryQueueOrRefuse(request))
-            InlineWorkQueue.TellInline(_actor!, request, _workers);
+            InlineWorkQueue.SendInline(_actor!, request, _workers);
     }
 
     public void Submit(IReadOnlyList<PendingRequest> requests)
     {
         if (_isConnected)
-            InlineWorkQueue.TellInline(_actor!, requests, _workers);
+            InlineWorkQueue.SendInline(_actor!, requests, _workers);
         else
             foreach (var request in requests)
                 Submit(request);

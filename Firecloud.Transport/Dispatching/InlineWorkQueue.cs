@@ -110,7 +110,7 @@ internal sealed class InlineWorkQueue
     /// <param name="actor">The recipient.</param>
     /// <param name="message">The message.</param>
     /// <param name="workers">The threads that take over the work that exceeds the time limit.</param>
-    public static void TellInline(IActorRef actor, object message, Workers workers)
+    public static void SendInline(IActorRef actor, object message, Workers workers)
     {
         var queue = IsInlineThread ? null : Enter(workers);
         try
