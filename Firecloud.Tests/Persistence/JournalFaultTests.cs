@@ -79,11 +79,11 @@ public sealed class JournalFaultTests : IAsyncLifetime
     // Events 1, 2, 4 and 5 are stored, and event 3 is rejected.
     [Theory]
     [InlineData(new long[0], null)]
-    [InlineData(new[] { 1L }, "Events 1 to 1 of 'e'")]
-    [InlineData(new[] { 2L }, "Events 2 to 2 of 'e'")]
-    [InlineData(new[] { 4L }, "Events 3 to 4 of 'e'")]
-    [InlineData(new[] { 5L }, "Events 5 to 5 of 'e'")]
-    [InlineData(new[] { 1L, 2, 4, 5 }, "Events 1 to 5 of 'e'")]
+    [InlineData(new[] { 1L }, "lacks event 1,")]
+    [InlineData(new[] { 2L }, "lacks event 2,")]
+    [InlineData(new[] { 4L }, "lacks events 3 to 4,")]
+    [InlineData(new[] { 5L }, "lacks event 5,")]
+    [InlineData(new[] { 1L, 2, 4, 5 }, "lacks events 1 to 5,")]
     public async Task Recovery_and_query_name_lost_events_but_skip_rejected_ones(long[] lost, string? expectedError)
     {
         var first = Start();
@@ -108,7 +108,19 @@ public sealed class JournalFaultTests : IAsyncLifetime
             await Record.ExceptionAsync(() => query.WaitAsync(Deadline)),
         ];
 
-        Assert.All(errors, error => Assert.Equal(expectedError, error?.Message.Split(" are missing")[0]));
+        Assert.All(errors, error => Assert.Equal(expectedError is null, error is null));
+        Assert.All(errors.OfType<Exception>(), error => Assert.Contains(expectedError!, error.Message, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Recovery_fails_if_the_head_has_been_lost()
+    {
+        await Start().Ask<long>("a", Deadline);
+        Assert.True(await _cluster.Client.DeleteAsync(new PersistenceKeys(Prefix).Head("e")));
+        var outcome = new TaskCompletionSource<object>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Start(message => outcome.TrySetResult(message));
+        var error = Assert.IsType<InvalidDataException>(await outcome.Task.WaitAsync(Deadline));
+        Assert.StartsWith("Event 1 of 'e' is stored", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -48,7 +48,7 @@ internal sealed class FirecloudJournal : AsyncWriteJournal
         CancellationToken cancellationToken
     ) => _queues.RunInOrderAsync(persistenceId, async () =>
         {
-            var highest = (await _store.ReadHeadAsync(persistenceId, cancellationToken)).Highest;
+            var highest = await _store.ReadHighestAsync(persistenceId, cancellationToken);
             if (fromSequenceNr > highest)
                 _snapshotGaps[persistenceId] = (fromSequenceNr, highest);
             return highest;

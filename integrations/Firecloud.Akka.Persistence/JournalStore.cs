@@ -18,6 +18,23 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
     public async Task<Head> ReadHeadAsync(string persistenceId, CancellationToken stop) =>
         Head.Decode(await settings.RetryAsync(() => client.GetAsync(_keys.Head(persistenceId), stop), stop));
 
+    /// <summary>Reads an entity's highest sequence number for a recovery, and checks that no event is stored beyond it.</summary>
+    /// <exception cref="InvalidDataException">An update of the head has been lost.</exception>
+    public async Task<long> ReadHighestAsync(string persistenceId, CancellationToken stop)
+    {
+        var highest = (await ReadHeadAsync(persistenceId, stop)).Highest;
+        if (settings.SkipsLostEvents)
+            return highest;
+        await foreach (var (key, _) in ReadEventsAsync(persistenceId, highest + 1, long.MaxValue, max: 1))
+        {
+            // Another incarnation may have written the event since the head was read.
+            var sequenceNr = PersistenceKeys.GetNumber(key);
+            if ((await ReadHeadAsync(persistenceId, stop)).Highest < sequenceNr)
+                throw CreateLoss($"Event {sequenceNr} of '{persistenceId}' is stored, but the entity's head ends at {highest}.");
+        }
+        return highest;
+    }
+
     public async Task<long> ReadTagCounterAsync(string tag, CancellationToken stop) =>
         DecodeCounter(await settings.RetryAsync(() => client.GetAsync(_keys.TagCounter(tag), stop), stop));
 
@@ -137,13 +154,17 @@ internal sealed class JournalStore(IFirecloudClient client, PersistenceSettings 
         if (deletedTo >= firstAbsent)
             onDeleted?.Invoke(firstAbsent);
         var firstLost = Math.Max(firstAbsent, deletedTo + 1);
-        if (firstLost <= lastStored && !settings.SkipsLostEvents)
-            throw new InvalidDataException(
-                $"Events {firstLost} to {lastStored} of '{persistenceId}' are missing, although they were not deleted. A forced "
-                    + "recovery of the cluster can lose events. Restore a backup, or accept the loss with the journal's setting "
-                    + "skip-lost-events = on."
-            );
+        if (firstLost > lastStored || settings.SkipsLostEvents)
+            return;
+        var gap = firstLost == lastStored ? $"event {firstLost}" : $"events {firstLost} to {lastStored}";
+        throw CreateLoss($"The history of '{persistenceId}' lacks {gap}, which no actor has deleted.");
     }
+
+    private static InvalidDataException CreateLoss(string evidence) =>
+        new(
+            $"{evidence} A forced recovery of the cluster can lose writes. Restore a backup, or accept the loss with the "
+                + "journal's setting skip-lost-events = on."
+        );
 
     private IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> ReadEventsAsync(string id, long first, long last, long max) =>
         first > last || max <= 0
