@@ -11,6 +11,7 @@ using Akka.Remote;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -125,12 +126,11 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     }
 
     /// <inheritdoc cref="PeerDiscovery.DiscoverAsync"/>
-    internal static async Task<string?> DiscoverAsync(ActorSystem system, string host, int port)
-    {
-        string? name = null;
-        await Manage(system, new DiscoverPeer(host, port, found => name = found)).ConfigureAwait(false);
-        return name;
-    }
+    /// <remarks>The task can complete on a worker, whose thread the caller must not block.</remarks>
+    internal static Task<string?> DiscoverAsync(ActorSystem system, string host, int port) =>
+        Instances.TryGetValue(system, out var transport) && transport._node is { } node
+            ? node.Discovery.DiscoverAsync(host, port)
+            : Task.FromResult<string?>(null);
 
     /// <inheritdoc/>
     public override async Task<(Address, TaskCompletionSource<IAssociationEventListener>)> Listen()
@@ -171,6 +171,9 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             TaskContinuationOptions.ExecuteSynchronously | TaskContinuationOptions.OnlyOnRanToCompletion,
             TaskScheduler.Default
         );
+        // Akka now registers the transport with an Ask, which continues on the thread pool unless its response is immediate.
+        if (node.Workers is DedicatedThread)
+            InlineWorkQueue.RunNested();
         return (node.LocalAddress, listener);
     }
 
@@ -181,8 +184,6 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     public override async Task<AssociationHandle> Associate(Address remoteAddress)
     {
         ArgumentNullException.ThrowIfNull(remoteAddress);
-        // Yield immediately, because Akka calls this method from an actor's constructor and DNS resolution may block.
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         if (_node is not { IsStopped: false } node)
             throw CreateAssociationError(remoteAddress, "the transport has shut down");
         if (remoteAddress.Host is not { Length: > 0 } host || remoteAddress.Port is not (> 0 and <= 65_535))
@@ -193,7 +194,9 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         IPEndPoint remote;
         try
         {
-            remote = await ResolveAsync(node, host, remoteAddress.Port.Value).WaitAsync(timeout).ConfigureAwait(false);
+            remote = await ResolveAsync(node, host, remoteAddress.Port.Value)
+                .WaitAsync(timeout, node.Workers.Timers)
+                .ConfigureAwait(false);
         }
         catch (Exception e) when (e is SocketException or TimeoutException)
         {
@@ -261,9 +264,6 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
                 return true;
             case RenewSession { Peer: { Host: { } host, Port: { } port } }:
                 node.Reconnect(await ResolveAsync(node, host, port).ConfigureAwait(false));
-                return true;
-            case DiscoverPeer discover:
-                discover.Callback(await node.Discovery.DiscoverAsync(discover.Host, discover.Port).ConfigureAwait(false));
                 return true;
             default:
                 return false;

@@ -185,6 +185,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
                     if (peers.HasForwardedPeers && !connection.Seeds.Any(address.HasSameAddress))
                         continue;
                     var found = await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false);
+                    // Leave the client's worker thread, which must not run the caller's code.
+                    await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
                     if (found is null)
                         continue;
                     name = found.ToString();

@@ -1,10 +1,12 @@
-// An actor system has one socket and therefore one address family, which cannot change later. If the seeds have addresses in both
-// families, only a response proves that a family works, because a firewall may drop datagrams without reporting an error.
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
+using Firecloud.Transport.Dispatching;
+
+// An actor system has one socket and therefore one address family, which cannot change later. If the seeds have addresses in both
+// families, only a response proves that a family works, because a firewall may drop datagrams without reporting an error.
 
 namespace Firecloud.Client.Connections;
 
@@ -13,66 +15,68 @@ namespace Firecloud.Client.Connections;
 /// <param name="createSystem">A function that creates an actor system on a local address.</param>
 internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IPAddress, ActorSystem> createSystem)
 {
-    private static readonly TimeSpan FallbackDelay = TimeSpan.FromMilliseconds(300);
+    private const int FallbackDelayMs = 300;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
 
-    private ActorSystem? _fallback;
-
+#pragma warning disable RS0030 // This class blocks a thread of its own, because continuations could need the thread pool.
     /// <summary>
-    /// Returns an actor system on the preferred address, unless a seed responds in the other family first. The method does not
-    /// wait for a response if the seeds have only one family. Call it only once.
+    /// Returns an actor system on the preferred address, unless a seed responds in the other family first. The method blocks, but
+    /// does not wait for a response if the seeds have only one family.
     /// </summary>
-    /// <param name="preferred">The local address to try first.</param>
+    /// <param name="preferredSeed">The seed whose route determines the local address to try first.</param>
     /// <param name="stop">A token that ends the wait for a response. The method still returns an actor system.</param>
+    /// <exception cref="NoRouteException">The preferred seed cannot be resolved, or there is no route to it.</exception>
     /// <exception cref="FirecloudException">The actor system cannot start on the preferred address.</exception>
-    public async Task<ActorSystem> SelectAsync(IPAddress preferred, CancellationToken stop)
+    public ActorSystem Select(Member preferredSeed, CancellationToken stop)
     {
+        var preferred = ClientSystem.FindLocalAddressAsync(preferredSeed).GetAwaiter().GetResult();
         var first = createSystem(preferred);
+        var lookup = FindOtherFamilyAsync(preferred.AddressFamily);
+        if (lookup is { IsCompleted: true, Result: null })
+            return first;
         using var decided = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var fallback = TryOtherFamilyAsync(preferred.AddressFamily, decided.Token);
-        if (!fallback.IsCompleted)
-            await Task.WhenAny(fallback, WaitForSeedAsync(first, decided.Token)).ConfigureAwait(false);
-        await decided.CancelAsync().ConfigureAwait(false);
-        var (selected, unused) = await fallback.ConfigureAwait(false) ? (_fallback!, first) : (first, _fallback);
-        if (unused is not null)
-            await unused.Terminate().ConfigureAwait(false);
-        return selected;
-    }
-
-    // Returns true if a seed has responded in the other family, and false if that family is unusable or the wait was cancelled.
-    private async Task<bool> TryOtherFamilyAsync(AddressFamily tried, CancellationToken stop)
-    {
-        var family = tried == AddressFamily.InterNetwork ? AddressFamily.InterNetworkV6 : AddressFamily.InterNetwork;
         try
         {
-            foreach (var seed in seeds)
-            {
-                if (await FindLocalAddressAsync(seed, family).WaitAsync(stop).ConfigureAwait(false) is not { } local)
-                    continue;
-                await Task.Delay(FallbackDelay, stop).ConfigureAwait(false);
-                _fallback = createSystem(local);
-                await WaitForSeedAsync(_fallback, stop).ConfigureAwait(false);
-                return true;
-            }
-            return false;
+            var response = WaitForSeedAsync(first, decided.Token);
+            if (Task.WaitAny([response, lookup], stop) == 0 || lookup.Result is not { } other)
+                return first;
+            if (Task.WaitAny([response], FallbackDelayMs, stop) == 0)
+                return first;
+            var second = createSystem(other);
+            var isSecondFaster = Task.WaitAny(response, WaitForSeedAsync(second, decided.Token)) == 1;
+            _ = (isSecondFaster ? first : second).Terminate();
+            return isSecondFaster ? second : first;
         }
         catch (Exception e) when (e is OperationCanceledException or FirecloudException)
         {
-            return false;
+            return first;
+        }
+        finally
+        {
+            decided.Cancel();
         }
     }
+#pragma warning restore RS0030
 
-    private static async Task<IPAddress?> FindLocalAddressAsync(Member seed, AddressFamily family)
+    // Returns the local address from which the first seed with an address in the other family is reached, or null.
+    private async Task<IPAddress?> FindOtherFamilyAsync(AddressFamily tried)
     {
-        try
+        var family = tried == AddressFamily.InterNetwork ? AddressFamily.InterNetworkV6 : AddressFamily.InterNetwork;
+        foreach (var seed in seeds)
         {
-            var addresses = await HostNames.ResolveAsync(seed.Host, family).ConfigureAwait(false);
-            return await ClientSystem.FindLocalAddressAsync(addresses, seed.Port).ConfigureAwait(false);
+            try
+            {
+                return ClientSystem.FindLocalAddress(
+                    await HostNames.ResolveAsync(seed.Host, family).ConfigureAwait(false),
+                    seed.Port
+                );
+            }
+            catch (Exception e) when (e is SocketException or ArgumentException)
+            {
+                // This seed is not reachable in the family.
+            }
         }
-        catch (Exception e) when (e is SocketException or ArgumentException)
-        {
-            return null;
-        }
+        return null;
     }
 
     private Task WaitForSeedAsync(ActorSystem system, CancellationToken stop) =>
@@ -81,6 +85,6 @@ internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IP
     private static async Task WaitForNodeAsync(ActorSystem system, Member seed, CancellationToken stop)
     {
         while (await SeedNodes.DiscoverAsync(system, seed).WaitAsync(stop).ConfigureAwait(false) is null)
-            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            await Task.Delay(RetryDelay, Workers.Of(system.Scheduler).Timers, stop).ConfigureAwait(false);
     }
 }

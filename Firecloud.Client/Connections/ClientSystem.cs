@@ -22,6 +22,14 @@ internal sealed class NoRouteException(string message, Exception cause) : Except
 
 internal static class ClientSystem
 {
+    private const string ErrorLogClass = "\"Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport\"";
+    private const string WorkerExecutor = """
+        {
+          executor = "Firecloud.Transport.Dispatching.InlineExecutorConfigurator, Firecloud.Transport"
+          receive-thread = off
+        }
+        """;
+
     private const string SecretRemedy =
         "Set the Secret option, or secret=file:PATH in the connection string, to the output of 'firecloud client-secret'.";
 
@@ -35,14 +43,12 @@ internal static class ClientSystem
                 $$"""
                 akka.loglevel = ERROR
                 akka.stdout-loglevel = ERROR
-                akka.stdout-logger-class = "Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport"
-                {{(options.LoggerFactory is null ? "" : "akka.loggers = []")}}
+                akka.stdout-logger-class = {{ErrorLogClass}}
+                akka.loggers = [{{(options.LoggerFactory is null ? ErrorLogClass : "")}}]
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
                 akka.scheduler.dedicated-thread = on
-                # The start needs the application's thread pool, and must not fail if that pool is busy.
-                akka.actor.creation-timeout = 1 h
-                akka.logger-startup-timeout = 1 h
-                akka.remote.startup-timeout = 1 h
+                akka.actor.default-dispatcher {{WorkerExecutor}}
+                akka.actor.internal-dispatcher {{WorkerExecutor}}
                 firecloud.security.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
                 firecloud.security.secrets = {{Hocon.List(secrets)}}
@@ -171,8 +177,7 @@ internal static class ClientSystem
     {
         try
         {
-            return await FindLocalAddressAsync(await HostNames.ResolveAsync(node.Host).ConfigureAwait(false), node.Port)
-                .ConfigureAwait(false);
+            return FindLocalAddress(await HostNames.ResolveAsync(node.Host).ConfigureAwait(false), node.Port);
         }
         catch (Exception e) when (e is SocketException or ArgumentException)
         {
@@ -186,7 +191,7 @@ internal static class ClientSystem
     /// on only one of them, so addresses whose port is closed are skipped.
     /// </remarks>
     /// <exception cref="SocketException">None of the addresses is usable.</exception>
-    public static async Task<IPAddress> FindLocalAddressAsync(IReadOnlyList<IPAddress> addresses, int port)
+    public static IPAddress FindLocalAddress(IReadOnlyList<IPAddress> addresses, int port)
     {
         var hasBothFamilies = addresses.Any(address => address.AddressFamily != addresses[0].AddressFamily);
         var error = SocketError.ConnectionRefused;
@@ -197,7 +202,7 @@ internal static class ClientSystem
                 // Connecting a UDP socket only selects a route and sends no packets.
                 using var probe = new UdpClient(remote.AddressFamily);
                 probe.Connect(remote);
-                if (!hasBothFamilies || !await ClosedPortDetector.IsPortClosedAsync(remote.Serialize()).ConfigureAwait(false))
+                if (!hasBothFamilies || !ClosedPortDetector.IsPortClosed(probe.Client))
                     return ((IPEndPoint)probe.Client.LocalEndPoint!).Address;
             }
             catch (SocketException e)

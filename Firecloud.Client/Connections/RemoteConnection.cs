@@ -1,4 +1,4 @@
-using System.Diagnostics;
+using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Gateways;
@@ -22,7 +22,6 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private const int MaxWaiting = 16384;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan BusyPoolDelay = TimeSpan.FromMilliseconds(500);
 
     private readonly FirecloudClientOptions _options;
     private readonly TimeProvider _time;
@@ -32,7 +31,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private readonly List<(PendingRequest Request, long QueuedMs)> _waiting = [];
     private readonly CancellationTokenSource _closing = new();
     private readonly TaskCompletionSource _responded = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly Task _connecting;
+    private readonly ITimer _timeoutTimer;
     private volatile IActorRef? _actor;
     private volatile Workers _workers = Workers.Pool;
     private volatile Membership _membership;
@@ -40,6 +39,9 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private volatile bool _isConnected;
     private string? _permanentError;
     private int _isClosed;
+
+    // The earliest time from which the timeouts of queued requests are measured, or null while they are suspended.
+    private long? _timeoutStartMs;
 
     /// <param name="nodes">The addresses that the application specified.</param>
     /// <param name="options">The options of the client.</param>
@@ -60,8 +62,17 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         _membership = Membership.From(nodes);
         var config = system?.Settings.Config ?? ClientSystem.BuildConfig(options);
         _outage = new OutageTimer(nodes, options, ClientSystem.GetConnectRemedy(config, options.NodeSystemName), time);
-        SystemTask = system is null ? Task.Run(() => CreateSystemAsync(config)) : Task.FromResult(StartActor(system));
-        _connecting = ConnectAsync();
+        _timeoutStartMs = system is null ? null : time.MonotonicMs();
+        _timeoutTimer = DedicatedThread.Shared.Timers.CreateStoppedTimer(_ => RefuseOverdue(), this);
+        _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
+        SystemTask = system is null
+            ? Task.Factory.StartNew(
+                () => CreateSystem(config),
+                _closing.Token,
+                TaskCreationOptions.LongRunning,
+                TaskScheduler.Default
+            )
+            : Task.FromResult(StartActor(system));
     }
 
     public Task<ActorSystem> SystemTask { get; }
@@ -128,7 +139,9 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         if (Interlocked.Exchange(ref _isClosed, 1) == 1)
             return;
         await _closing.CancelAsync().ConfigureAwait(false);
-        await _connecting.ConfigureAwait(false);
+        RefuseAll("The client was closed.");
+        await ((Task)SystemTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _timeoutTimer.DisposeAsync().ConfigureAwait(false);
         _closing.Dispose();
         if (_actor is null || await SystemTask.ConfigureAwait(false) is not { WhenTerminated.IsCompleted: false } system)
             return;
@@ -159,87 +172,104 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         }
     }
 
-    private async Task<ActorSystem> CreateSystemAsync(Config config)
+    // Runs on a thread of its own, so that the client also connects while the thread pool is blocked.
+    private ActorSystem CreateSystem(Config config)
     {
         var log = _options.LoggerFactory is { } factory ? new ClientLog(factory) : null;
+        var selector = new AddressFamilySelector(Seeds, CreateWithoutTimeouts);
         for (var attempt = 0; ; attempt++)
         {
             _closing.Token.ThrowIfCancellationRequested();
             try
             {
-                var local = await ClientSystem.FindLocalAddressAsync(Seeds[attempt % Seeds.Count]).ConfigureAwait(false);
-                _lastError = null;
-                var selector = new AddressFamilySelector(Seeds, address => ClientSystem.Create(address, config, log));
-                var selection = selector.SelectAsync(local, _closing.Token);
-                await RefuseOverdueUntilAsync(selection).ConfigureAwait(false);
-                return StartActor(await selection.ConfigureAwait(false));
+                return StartActor(selector.Select(Seeds[attempt % Seeds.Count], _closing.Token));
             }
             catch (NoRouteException e)
             {
                 _lastError = e;
-                await RefuseOverdueUntilAsync(Task.Delay(RetryDelay, _closing.Token)).ConfigureAwait(false);
+                SetTimeoutStart(long.MinValue);
+                _closing.Token.WaitHandle.WaitOne(RetryDelay);
+            }
+            catch (Exception e)
+            {
+                RefuseAll(e.Message);
+                throw;
+            }
+        }
+
+        // On a cold start, creating the actor system can take longer than the timeout of a request.
+        ActorSystem CreateWithoutTimeouts(IPAddress local)
+        {
+            _lastError = null;
+            SetTimeoutStart(null);
+            try
+            {
+                return ClientSystem.Create(local, config, log);
+            }
+            finally
+            {
+                SetTimeoutStart(_time.MonotonicMs());
             }
         }
     }
 
     private ActorSystem StartActor(ActorSystem system)
     {
-        Action<Membership> publish = membership =>
-        {
-            _membership = membership;
-            _outage.Update(membership.IsAnyNodeReachable);
-            if (membership.IsAnyNodeReachable)
-                _responded.TrySetResult();
-        };
+        Action<Membership> publish = Publish;
         var props = Props.Create(() => new ClientActor(Seeds, _options, publish));
-        _workers = Workers.Of(system.Scheduler);
-        _actor = system.ActorOf(props.WithDispatcher(FrameFastPath.InlineDispatcherId));
+        lock (_gate)
+        {
+            _workers = Workers.Of(system.Scheduler);
+            _actor = system.ActorOf(props.WithDispatcher(FrameFastPath.InlineDispatcherId));
+        }
         return system;
     }
 
-    private async Task ConnectAsync()
+    private void Publish(Membership membership)
     {
-        await ((Task)SystemTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        // Restart the timeouts of queued requests, because creating the actor system on a cold start can take longer than the
-        // request timeout.
-        if (SystemTask.IsCompletedSuccessfully)
-            await RefuseOverdueUntilAsync(_responded.Task.WaitAsync(_closing.Token), _time.MonotonicMs()).ConfigureAwait(false);
+        _membership = membership;
+        _outage.Update(membership.IsAnyNodeReachable);
+        if (!membership.IsAnyNodeReachable || _isConnected)
+            return;
         // The lock keeps the queued requests in order and ahead of any new request.
         lock (_gate)
         {
-            var requests = _waiting.ConvertAll(w => w.Request);
+            _actor!.Tell(_waiting.ConvertAll(w => w.Request), ActorRefs.NoSender);
             _waiting.Clear();
-            if (_responded.Task.IsCompleted && !_closing.IsCancellationRequested)
-            {
-                _actor!.Tell(requests, ActorRefs.NoSender);
-                _isConnected = true;
-                return;
-            }
-            _permanentError = SystemTask.Exception?.InnerException?.Message ?? "The client was closed.";
-            requests.ForEach(request => Refuse(request, RefusalCode.NotReady, _permanentError));
+            _isConnected = _permanentError is null;
+        }
+        _responded.TrySetResult();
+    }
+
+    private void RefuseAll(string reason)
+    {
+        lock (_gate)
+        {
+            _permanentError ??= reason;
+            _waiting.ForEach(w => Refuse(w.Request, RefusalCode.NotReady, _permanentError));
+            _waiting.Clear();
         }
     }
 
-    // Refuses queued requests as they time out, until the task completes. Timeouts are measured from startMs at the earliest.
-    private async Task RefuseOverdueUntilAsync(Task step, long startMs = long.MinValue)
+    private void SetTimeoutStart(long? startMs)
     {
-        while (!step.IsCompleted)
-        {
-            var waitStart = Stopwatch.GetTimestamp();
-            await Task.WhenAny(step, Task.Delay(TimeoutCheckInterval)).ConfigureAwait(false);
-            var nowMs = _time.MonotonicMs();
-            // A busy thread pool also delays the connection, which then says nothing about the nodes.
-            if (Stopwatch.GetElapsedTime(waitStart) > BusyPoolDelay)
-                startMs = nowMs;
-            lock (_gate)
-            {
-                foreach (var (request, _) in _waiting.FindAll(IsOverdue))
-                    Refuse(request, RefusalCode.TimedOut, _lastError?.Message ?? _outage.DescribeTimeout(request.TimeoutMs));
-                _waiting.RemoveAll(IsOverdue);
-            }
+        lock (_gate)
+            _timeoutStartMs = startMs;
+    }
 
-            bool IsOverdue((PendingRequest Request, long QueuedMs) w) =>
-                nowMs - Math.Max(w.QueuedMs, startMs) >= w.Request.TimeoutMs;
+    private void RefuseOverdue()
+    {
+        var nowMs = _time.MonotonicMs();
+        lock (_gate)
+        {
+            foreach (var (request, _) in _waiting.FindAll(IsOverdue))
+                Refuse(request, RefusalCode.TimedOut, _lastError?.Message ?? _outage.DescribeTimeout(request.TimeoutMs));
+            _waiting.RemoveAll(IsOverdue);
+            if (!_isConnected && _permanentError is null)
+                _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
         }
+
+        bool IsOverdue((PendingRequest Request, long QueuedMs) w) =>
+            _timeoutStartMs is { } startMs && nowMs - Math.Max(w.QueuedMs, startMs) >= w.Request.TimeoutMs;
     }
 }

@@ -23,9 +23,6 @@ internal sealed class FirecloudLock : IFirecloudLock
     // The delay before the lock's key is watched. Most locks are released within this time and never need a watch.
     private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
 
-    // Renewals use timers and callbacks on this thread instead of tasks, so that a blocked thread pool cannot delay them.
-    private static readonly DedicatedThread TimerThread = new("firecloud-locks");
-
     private readonly StoreOperations _store;
     private readonly LockKey _key;
     private readonly TimeProvider _time;
@@ -47,7 +44,8 @@ internal sealed class FirecloudLock : IFirecloudLock
         _time = time;
         FencingToken = version.ToToken();
         Lost = _lost.Token;
-        var timers = time.RunTimersOn(TimerThread);
+        // Renewals use timers and callbacks instead of tasks, so that a blocked thread pool cannot delay them.
+        var timers = time.RunTimersOn(DedicatedThread.Shared);
         _expiryTimer = timers.CreateStoppedTimer(_ => CheckExpiry(), this);
         _renewalTimer = timers.CreateStoppedTimer(_ => Renew(), this);
         ExtendFrom(sentAt);

@@ -59,7 +59,7 @@ internal static class FirecloudLocks
                 cancellationToken.ThrowIfCancellationRequested();
                 // If the wait ended early because the client was closed, throw. Returning null would wrongly imply that another
                 // holder had the lock for the entire wait.
-                if (result.IsDone && !hasTimedOut)
+                if (result is not Refused<FirecloudLock?> && !hasTimedOut)
                     store.ThrowIfClosed();
                 return key.GetOverallResult(result).GetValueOrThrow();
             }

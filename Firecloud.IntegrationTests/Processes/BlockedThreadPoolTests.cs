@@ -2,6 +2,7 @@ using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Medallion.Threading;
 using Microsoft.Extensions.Caching.Distributed;
 using Xunit;
@@ -19,6 +20,47 @@ public sealed class BlockedThreadPoolTests
     public Task Synchronous_calls_succeed_and_a_lock_stays_held_while_the_pool_is_blocked_for_20_seconds() =>
         RunAsync(blockedSeconds: 20);
 
+    [Theory, InlineData("127.0.0.1"), InlineData("localhost")]
+    public async Task Client_connects_and_reconnects_while_the_pool_is_blocked(string host)
+    {
+        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { Votes = [1] });
+        var connectionString = $"{host}:{cluster.Ports[0]},operationTimeout=30s";
+        ServerProcess? restarted = null;
+        try
+        {
+            await RunWithBlockedPoolAsync(ConnectTwice);
+        }
+        finally
+        {
+            await (restarted?.KillAsync() ?? Task.CompletedTask);
+        }
+
+        // The methods of the cluster are not used for the restart, because they need the pool.
+        void ConnectTwice()
+        {
+            using var client = FirecloudClient.Create(connectionString);
+            var cache = new FirecloudCache(client, "cache:", TimeProvider.System);
+            cache.SetString("key", "value");
+            using var node = Process.GetProcessById(cluster.Node(0).Id);
+            node.Kill();
+            node.WaitForExit();
+            restarted = ServerProcess.StartHost("--config", cluster.ConfigFile(0));
+            Assert.Null(cache.GetString("key")); // The node keeps its data in memory.
+        }
+    }
+
+    private static Task RunWithBlockedPoolAsync(Action action)
+    {
+        return Task.Factory.StartNew(Run, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+
+        void Run()
+        {
+            using var blocker = new PoolBlocker(TimeSpan.FromSeconds(60));
+            action();
+            Assert.False(blocker.HasRunOtherWork);
+        }
+    }
+
     private static async Task RunAsync(int blockedSeconds)
     {
         var duration = TimeSpan.FromSeconds(blockedSeconds);
@@ -28,18 +70,12 @@ public sealed class BlockedThreadPoolTests
         var locks = new FirecloudLockProvider(client, null);
         await using var held = await client.LockAsync("held", new LockOptions { Lease = duration * 0.75 });
 
-        await Task.Factory.StartNew(
-            UseBlockedPool,
-            CancellationToken.None,
-            TaskCreationOptions.LongRunning,
-            TaskScheduler.Default
-        );
+        await RunWithBlockedPoolAsync(UseBlockedPool);
 
         Assert.True(held.IsHeld);
 
         void UseBlockedPool()
         {
-            using var blocker = new PoolBlocker(duration + TimeSpan.FromSeconds(30));
             var clock = Stopwatch.StartNew();
             var sliding = new DistributedCacheEntryOptions { SlidingExpiration = TimeSpan.FromMinutes(1) };
             for (var i = 0; i < 100; i++)
@@ -50,7 +86,6 @@ public sealed class BlockedThreadPoolTests
             locks.AcquireLock("other").Dispose();
             while (clock.Elapsed < duration && !held.Lost.WaitHandle.WaitOne(100))
                 Assert.Null(locks.TryAcquireLock("held"));
-            Assert.False(blocker.HasRunOtherWork);
         }
     }
 

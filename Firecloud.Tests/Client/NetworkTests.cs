@@ -140,7 +140,7 @@ public sealed class NetworkTests
         var (address, port) = (IPAddress.Parse(listening), FreePorts.Udp(1)[0]);
         IPAddress[] both = [IPAddress.Loopback, IPAddress.IPv6Loopback];
         using var node = new UdpClient(new IPEndPoint(address, port));
-        Assert.Equal(address, await ClientSystem.FindLocalAddressAsync(both, port));
+        Assert.Equal(address, ClientSystem.FindLocalAddress(both, port));
     }
 
     [Fact]

@@ -12,9 +12,7 @@ internal static class HostNames
     /// <exception cref="SocketException">The host has no address in the family.</exception>
     public static async Task<IPAddress[]> ResolveAsync(string host, AddressFamily family = AddressFamily.Unspecified)
     {
-        var found = IPAddress.TryParse(host, out var literal)
-            ? [literal]
-            : await Dns.GetHostAddressesAsync(host, family).ConfigureAwait(false);
+        var found = IPAddress.TryParse(host, out var literal) ? [literal] : await LookUpAsync(host, family).ConfigureAwait(false);
         IPAddress[] usable =
         [
             .. found
@@ -23,4 +21,13 @@ internal static class HostNames
         ];
         return usable.Length > 0 ? usable : throw new SocketException((int)SocketError.HostNotFound);
     }
+
+    // Dns.GetHostAddressesAsync would make the same blocking call on the thread pool, which the application may have exhausted.
+    private static Task<IPAddress[]> LookUpAsync(string host, AddressFamily family) =>
+        Task.Factory.StartNew(
+            () => Dns.GetHostAddresses(host, family),
+            CancellationToken.None,
+            TaskCreationOptions.LongRunning | TaskCreationOptions.HideScheduler,
+            TaskScheduler.Default
+        );
 }

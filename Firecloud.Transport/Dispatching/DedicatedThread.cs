@@ -23,6 +23,9 @@ internal sealed class DedicatedThread(string name) : Workers
     private long _lastTimerId;
     private bool _isRunning;
 
+    /// <summary>Gets a thread for timers that belong to no actor system.</summary>
+    public static DedicatedThread Shared { get; } = new("firecloud-timers");
+
     public override TimeProvider Timers => field ??= new Clock(this);
 
     public override void Queue(IRunnable work)

@@ -29,6 +29,7 @@ internal sealed class InlineWorkQueue
 
     private readonly Queue<IRunnable> _work = new();
     private readonly List<SendPump> _pumps = [];
+    private bool _runsNested;
 
     /// <summary>
     /// Gets the maximum time that the thread spends on queued work per iteration, before the rest moves to the workers. Tests
@@ -51,9 +52,15 @@ internal sealed class InlineWorkQueue
     {
         if (_current is not { } queue)
             return false;
-        queue._work.Enqueue(work);
+        if (queue._runsNested)
+            work.Run();
+        else
+            queue._work.Enqueue(work);
         return true;
     }
+
+    /// <summary>Runs the work that the calling thread's current work triggers immediately, instead of afterwards.</summary>
+    public static void RunNested() => _current?._runsNested = true;
 
     /// <summary>
     /// Queues work to run on the calling worker thread after its current work, which avoids waking another thread.
@@ -80,6 +87,7 @@ internal sealed class InlineWorkQueue
         while (_work.TryDequeue(out var work))
         {
             work.Run();
+            _runsNested = false;
             if (_work.Count > 0 && Stopwatch.GetElapsedTime(startTimestamp) > TimeLimit)
                 MoveToWorkers();
         }

@@ -1,20 +1,22 @@
-// Akka identifies a peer by the address that the peer is configured with, but a client may know only an alias or a forwarded
-// port. Discovery sends an initial Hello to that address. The Retry in response is authenticated, echoes the Hello's nonce and
-// contains the peer's own address. Associations with that address are then opened through the endpoint that responded.
-//
-// Members never use discovery, so they accept each other only at their configured addresses. This class is thread-safe.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
+
+// Akka identifies a peer by the address that the peer is configured with, but a client may know only an alias or a forwarded
+// port. Discovery sends an initial Hello to that address. The Retry in response is authenticated, echoes the Hello's nonce and
+// contains the peer's own address. Associations with that address are then opened through the endpoint that responded.
+//
+// Members never use discovery, so they accept each other only at their configured addresses. This class is thread-safe.
 
 namespace Firecloud.Transport.Links;
 
@@ -54,7 +56,7 @@ internal sealed class PeerDiscovery(UdpNode node)
         }
         if (members.Count > 0)
             return targets.Select(node.Network.FindMember).Select(members.ElementAtOrDefault).Max() ?? requested;
-        var peer = await QueryAsync(new Query(requested, targets)).ConfigureAwait(false);
+        var peer = await QueryAsync(new Query(requested, targets, new(node.Workers))).ConfigureAwait(false);
         return peer is not null && TryAdd(peer) ? peer.Name : null;
     }
 
@@ -101,7 +103,10 @@ internal sealed class PeerDiscovery(UdpNode node)
             var secret = secrets?[round % secrets.Count];
             foreach (var target in query.Targets)
                 node.Handshakes.Send(DatagramKind.Hello, hello, secret, target.ToEndPoint().Serialize(), target);
-            await Task.WhenAny(response, Task.Delay(TimeSpan.FromMicroseconds(SessionSettings.InitialProbeUs)))
+            await Task.WhenAny(
+                    response,
+                    Task.Delay(TimeSpan.FromMicroseconds(SessionSettings.InitialProbeUs), node.Workers.Timers)
+                )
                 .ConfigureAwait(false);
         }
         _queries.TryRemove(hello.Nonce, out _);
@@ -158,10 +163,7 @@ internal sealed class PeerDiscovery(UdpNode node)
         return false;
     }
 
-    private sealed record Query(string Requested, PeerKey[] Targets)
-    {
-        public TaskCompletionSource<Discovered> Response { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    }
+    private sealed record Query(string Requested, PeerKey[] Targets, WorkerCompletion<Discovered> Response);
 
     /// <param name="Name">The host:port name that the peer advertises.</param>
     /// <param name="Requested">The host:port name that the caller specified.</param>

@@ -1,9 +1,11 @@
-// The lock of the owning link protects this class.
 using Akka.Actor;
 using Akka.Remote.Transport;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
+
+// The lock of the owning link protects this class.
 
 namespace Firecloud.Transport.Links;
 
@@ -15,12 +17,11 @@ namespace Firecloud.Transport.Links;
 /// <param name="handles">The factory for association handles.</param>
 internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, AssociationHandles handles)
 {
-    private sealed class PendingAssociation(Address remote, long deadlineUs)
+    private sealed class PendingAssociation(Address remote, long deadlineUs, Workers workers)
     {
         public Address Remote { get; } = remote;
         public long DeadlineUs { get; } = deadlineUs;
-        public TaskCompletionSource<AssociationHandle> Completion { get; } =
-            new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public WorkerCompletion<AssociationHandle> Completion { get; } = new(workers);
         public Association? Association { get; set; }
     }
 
@@ -52,7 +53,7 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
     /// </returns>
     public Task<AssociationHandle> Add(Address remote, Session? session, long nowUs)
     {
-        var pending = new PendingAssociation(remote, nowUs + UdpSettings.ConnectTimeoutUs);
+        var pending = new PendingAssociation(remote, nowUs + UdpSettings.ConnectTimeoutUs, node.Workers);
         _pending.Add(pending);
         if (session is not null)
             Open(pending, session, nowUs);

@@ -83,12 +83,6 @@ internal sealed record GetStatistics(Action<TransportStatistics> Callback);
 /// <param name="Peer">An address with the peer's host and port.</param>
 internal sealed record RenewSession(Address Peer);
 
-/// <summary>A management command that finds out which peer responds at an address.</summary>
-/// <param name="Host">The host name or IP address to contact.</param>
-/// <param name="Port">The UDP port to contact.</param>
-/// <param name="Callback">Receives the host:port name that the peer advertises, or null if no usable peer responded.</param>
-internal sealed record DiscoverPeer(string Host, int Port, Action<string?> Callback);
-
 /// <summary>A management command that replaces the list of cluster members.</summary>
 /// <param name="Names">The lowercase host:port names, indexed by member ID. An unused ID has an empty name.</param>
 internal sealed record SetMembers(IReadOnlyList<string> Names);

@@ -30,11 +30,30 @@ internal static class ClosedPortDetector
         }
         catch (SocketException e)
         {
-            return e.SocketErrorCode is SocketError.ConnectionRefused or SocketError.ConnectionReset;
+            return IsRefusal(e);
         }
         catch (OperationCanceledException)
         {
             return false;
         }
     }
+
+    /// <summary>Makes the check of <see cref="IsPortClosedAsync"/> on a connected socket, and blocks meanwhile.</summary>
+    public static bool IsPortClosed(Socket socket)
+    {
+        try
+        {
+            socket.ReceiveTimeout = (int)ResponseTimeout.TotalMilliseconds;
+            socket.Send(ReadOnlySpan<byte>.Empty);
+            socket.Receive(new byte[1]);
+            return false;
+        }
+        catch (SocketException e)
+        {
+            return IsRefusal(e);
+        }
+    }
+
+    private static bool IsRefusal(SocketException error) =>
+        error.SocketErrorCode is SocketError.ConnectionRefused or SocketError.ConnectionReset;
 }

@@ -1,0 +1,29 @@
+using Akka.Dispatch;
+
+namespace Firecloud.Transport.Dispatching;
+
+/// <summary>
+/// A task whose continuations run on the given workers, so that it can be completed while a lock is held. This class is
+/// thread-safe.
+/// </summary>
+internal sealed class WorkerCompletion<T>(Workers workers)
+{
+    private readonly TaskCompletionSource<T> _source = new();
+    private bool _isCompleted;
+
+    public Task<T> Task => _source.Task;
+
+    /// <summary>Completes the task, and returns false if it already has an outcome.</summary>
+    public bool TrySetResult(T result) => TryComplete(() => _source.SetResult(result));
+
+    /// <summary>Fails the task, and returns false if it already has an outcome.</summary>
+    public bool TrySetException(Exception exception) => TryComplete(() => _source.SetException(exception));
+
+    private bool TryComplete(Action complete)
+    {
+        if (Interlocked.Exchange(ref _isCompleted, true))
+            return false;
+        workers.Queue(new ActionRunnable(complete));
+        return true;
+    }
+}
