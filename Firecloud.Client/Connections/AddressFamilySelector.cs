@@ -43,7 +43,8 @@ internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IP
             if (Task.WaitAny([response], FallbackDelayMs, stop) == 0)
                 return first;
             var second = createSystem(other);
-            var isSecondFaster = Task.WaitAny(response, WaitForSeedAsync(second, decided.Token)) == 1;
+            Task[] responses = [response, WaitForSeedAsync(second, decided.Token)]; // Both end when the wait is stopped.
+            var isSecondFaster = Task.WaitAny(responses, CancellationToken.None) == 1;
             _ = (isSecondFaster ? first : second).Terminate();
             return isSecondFaster ? second : first;
         }
