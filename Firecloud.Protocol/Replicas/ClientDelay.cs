@@ -11,7 +11,7 @@ internal sealed class ClientDelay
     public const double MinShare = 0.1;
 
     // The average number of requests that may be waiting for bulk work.
-    private const double MaxWaitingRequests = 4;
+    private const double MaxWaitingRequests = 2;
     private const long WindowMicros = 250_000;
 
     private long _windowEndMicros = long.MinValue / 2;

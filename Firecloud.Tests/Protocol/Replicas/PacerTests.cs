@@ -19,7 +19,7 @@ public class PacerTests
     [Fact]
     public void Bulk_work_is_not_limited_without_clients() => Assert.Equal(1, MeasureShare(requestsPerSecond: 0));
 
-    [Theory, InlineData(200, 30_000, 1), InlineData(2000, 1000, 1), InlineData(4000, 10_000, 0.2)]
+    [Theory, InlineData(200, 5000, 1), InlineData(2000, 1000, 1), InlineData(2000, 10_000, 0.2)]
     public void Bulk_work_is_limited_by_the_delay_that_it_causes(int requestsPerSecond, int stepMicros, double share) =>
         Assert.Equal(share, MeasureShare(requestsPerSecond, stepMicros), tolerance: 0.03);
 
@@ -52,7 +52,7 @@ public class PacerTests
         var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
         replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
         var read = new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null);
-        replica.OnRequest(new ReplicaRequest(0, 1, 7, [.. Enumerable.Repeat(read, 2000)]));
+        replica.OnRequest(new ReplicaRequest(0, 1, 7, [.. Enumerable.Repeat(read, 1000)]));
 
         Assert.Equal([1ul], Request(1, PageReader.BulkClient));
         Assert.Empty(Request(2, PageReader.BulkClient));
