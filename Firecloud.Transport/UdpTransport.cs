@@ -1,3 +1,9 @@
+// The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
+// provides reliability and ordering, and UdpNode owns the socket and the threads.
+//
+// Listen and Associate never throw synchronously and never hang. They return a faulted task with an actionable message. During a
+// network partition, associations stay open and new messages are dropped, so that Akka quarantines no peer and communication
+// resumes as soon as the partition heals.
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
@@ -17,13 +23,6 @@ using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
-
-// The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
-// provides reliability and ordering, and UdpNode owns the socket and the threads.
-//
-// Listen and Associate never throw synchronously and never hang. They return a faulted task with an actionable message. During a
-// network partition, associations stay open and new messages are dropped, so that Akka quarantines no peer and communication
-// resumes as soon as the partition heals.
 
 namespace Firecloud.Transport;
 

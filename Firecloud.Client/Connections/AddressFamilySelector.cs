@@ -1,12 +1,11 @@
+// An actor system has one socket and therefore one address family, which cannot change later. If the seeds have addresses in both
+// families, only a response proves that a family works, because a firewall may drop datagrams without reporting an error.
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Dispatching;
-
-// An actor system has one socket and therefore one address family, which cannot change later. If the seeds have addresses in both
-// families, only a response proves that a family works, because a firewall may drop datagrams without reporting an error.
 
 namespace Firecloud.Client.Connections;
 

@@ -1,3 +1,7 @@
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
+// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
+//
+// This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Protocol.Cells;
@@ -11,11 +15,6 @@ using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
-
-// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
-// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
-//
-// This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
 
 namespace Firecloud.Client.Connections;
 

@@ -1,3 +1,5 @@
+// An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
+// established in the background, and operations are queued until a node has responded or their timeout expires.
 using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
@@ -7,9 +9,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
-
-// An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
-// established in the background, and operations are queued until a node has responded or their timeout expires.
 
 namespace Firecloud.Client.Connections;
 

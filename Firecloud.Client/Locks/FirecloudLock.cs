@@ -1,9 +1,3 @@
-using Firecloud.Client.Calls;
-using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Watch;
-using Firecloud.Transport.Dispatching;
-using Firecloud.Transport.Timing;
-
 // A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock
 // expires automatically unless the holder renews it.
 //
@@ -14,6 +8,11 @@ using Firecloud.Transport.Timing;
 // A paused process, for example in a suspended virtual machine or a long garbage collection, cannot detect the loss until it
 // resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
 // later holder.
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
+using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Locks;
 

@@ -1,13 +1,12 @@
-using System.Diagnostics;
-using Akka.Actor;
-using Akka.Dispatch;
-
 // Runs actors inline on the receive thread. At the end of each iteration of the receive loop, the actors process the messages
 // received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
 // request and its response.
 //
 // Each queue belongs to one thread. An actor that receives a local message runs on a worker thread instead. That thread then
 // has its own queue, so that the recipients of that actor's messages run on the same thread.
+using System.Diagnostics;
+using Akka.Actor;
+using Akka.Dispatch;
 
 namespace Firecloud.Transport.Dispatching;
 

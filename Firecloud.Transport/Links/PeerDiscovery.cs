@@ -1,3 +1,8 @@
+// Akka identifies a peer by the address that the peer is configured with, but a client may know only an alias or a forwarded
+// port. Discovery sends an initial Hello to that address. The Retry in response is authenticated, echoes the Hello's nonce and
+// contains the peer's own address. Associations with that address are then opened through the endpoint that responded.
+//
+// Members never use discovery, so they accept each other only at their configured addresses. This class is thread-safe.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -11,12 +16,6 @@ using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
-
-// Akka identifies a peer by the address that the peer is configured with, but a client may know only an alias or a forwarded
-// port. Discovery sends an initial Hello to that address. The Retry in response is authenticated, echoes the Hello's nonce and
-// contains the peer's own address. Associations with that address are then opened through the endpoint that responded.
-//
-// Members never use discovery, so they accept each other only at their configured addresses. This class is thread-safe.
 
 namespace Firecloud.Transport.Links;
 

@@ -1,11 +1,10 @@
+// The lock of the owning link protects this class.
 using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
-
-// The lock of the owning link protects this class.
 
 namespace Firecloud.Transport.Links;
 

@@ -1,3 +1,9 @@
+// Composes the parts of a transport and runs its timer thread.
+//
+// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
+// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
+//
+// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
 using System.Net;
 using Akka.Actor;
 using Akka.Event;
@@ -15,13 +21,6 @@ using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
-
-// Composes the parts of a transport and runs its timer thread.
-//
-// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
-// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
-//
-// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
 
 namespace Firecloud.Transport.Links;
 

@@ -1,10 +1,9 @@
+// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
-
-// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 
 namespace Firecloud.Transport.Management;
 

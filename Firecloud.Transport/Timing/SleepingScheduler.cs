@@ -1,12 +1,11 @@
+// Implements Akka's scheduler with .NET timers, which sleep until the next deadline. Akka's default timer wheel ticks every 10 ms
+// even if nothing is due, which accounted for a quarter of the work of an idle node.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Dispatch;
 using Akka.Event;
 using Firecloud.Transport.Dispatching;
-
-// Implements Akka's scheduler with .NET timers, which sleep until the next deadline. Akka's default timer wheel ticks every 10 ms
-// even if nothing is due, which accounted for a quarter of the work of an idle node.
 
 namespace Firecloud.Transport.Timing;
 

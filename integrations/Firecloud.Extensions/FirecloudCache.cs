@@ -1,15 +1,14 @@
-using System.Buffers;
-using System.Buffers.Binary;
-using Firecloud.Client;
-using Firecloud.Client.Calls;
-using Microsoft.Extensions.Caching.Distributed;
-
 // An implementation of IDistributedCache. An operation that is refused or has an unknown outcome throws, so that callers never
 // mistake a failure for a cache miss or a successful write.
 //
 // A stored value starts with a one-byte tag, and ends with the cached data. Tag 0 has no further header. Tag 1 marks an entry
 // with both a sliding and an absolute expiration, and is followed by the absolute expiration as 8 bytes (milliseconds since the
 // Unix epoch). Tag 2 is a removal marker, which has no data and is read as a cache miss.
+using System.Buffers;
+using System.Buffers.Binary;
+using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Microsoft.Extensions.Caching.Distributed;
 
 namespace Firecloud.Extensions;
 

@@ -1,8 +1,3 @@
-using System.Xml.Linq;
-using Firecloud.Client;
-using Firecloud.Client.Calls;
-using Microsoft.AspNetCore.DataProtection.Repositories;
-
 // Stores the ASP.NET Core Data Protection key ring as one XML document in a single Firecloud value, which each change replaces
 // atomically.
 //
@@ -10,6 +5,10 @@ using Microsoft.AspNetCore.DataProtection.Repositories;
 // temporarily be unable to decrypt the data of the others. A new key is therefore stored only if no other key has been added
 // since this instance last read the key ring. Data Protection reads the key ring again after creating a key, and uses the key
 // that it finds.
+using System.Xml.Linq;
+using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Microsoft.AspNetCore.DataProtection.Repositories;
 
 namespace Firecloud.Extensions;
 
