@@ -298,5 +298,5 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
 
     private static async Task<IPEndPoint> ResolveAsync(UdpNode node, string host, int port) =>
         node.Discovery.FindEndPoint($"{host}:{port}")
-        ?? new IPEndPoint((await HostNames.ResolveAsync(host, node.LocalEndPoint.AddressFamily).ConfigureAwait(false))[0], port);
+        ?? new IPEndPoint((await node.ResolveAsync(host).ConfigureAwait(false))[0], port);
 }

@@ -3,6 +3,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Akka.Dispatch;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Dispatching;
@@ -28,11 +29,12 @@ internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IP
     /// <exception cref="FirecloudException">The actor system cannot start on the preferred address.</exception>
     public ActorSystem Select(Member preferredSeed, CancellationToken stop)
     {
-        var preferred = ClientSystem.FindLocalAddressAsync(preferredSeed).GetAwaiter().GetResult();
+        var preferred = ClientSystem.FindLocalAddress(preferredSeed);
         var first = createSystem(preferred);
-        var lookup = FindOtherFamilyAsync(preferred.AddressFamily);
-        if (lookup is { IsCompleted: true, Result: null })
+        if (seeds.All(seed => IPAddress.TryParse(seed.Host, out var literal) && literal.AddressFamily == preferred.AddressFamily))
             return first;
+        var lookup = new Task<IPAddress?>(() => FindOtherFamily(preferred.AddressFamily), TaskCreationOptions.LongRunning);
+        lookup.Start(TaskScheduler.Default);
         using var decided = CancellationTokenSource.CreateLinkedTokenSource(stop);
         try
         {
@@ -59,17 +61,14 @@ internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IP
 #pragma warning restore RS0030
 
     // Returns the local address from which the first seed with an address in the other family is reached, or null.
-    private async Task<IPAddress?> FindOtherFamilyAsync(AddressFamily tried)
+    private IPAddress? FindOtherFamily(AddressFamily tried)
     {
         var family = tried == AddressFamily.InterNetwork ? AddressFamily.InterNetworkV6 : AddressFamily.InterNetwork;
         foreach (var seed in seeds)
         {
             try
             {
-                return ClientSystem.FindLocalAddress(
-                    await HostNames.ResolveAsync(seed.Host, family).ConfigureAwait(false),
-                    seed.Port
-                );
+                return ClientSystem.FindLocalAddress(HostNames.Resolve(seed.Host, family), seed.Port);
             }
             catch (Exception e) when (e is SocketException or ArgumentException)
             {
@@ -79,8 +78,13 @@ internal sealed class AddressFamilySelector(IReadOnlyList<Member> seeds, Func<IP
         return null;
     }
 
-    private Task WaitForSeedAsync(ActorSystem system, CancellationToken stop) =>
-        Task.WhenAny(seeds.Select(seed => WaitForNodeAsync(system, seed, stop))).Unwrap();
+    // The wait starts on the worker that also completes its tasks. See WorkerCompletion.Follow for the reason.
+    private Task WaitForSeedAsync(ActorSystem system, CancellationToken stop)
+    {
+        var wait = new Task<Task>(() => Task.WhenAny(seeds.Select(seed => WaitForNodeAsync(system, seed, stop))).Unwrap());
+        Workers.Of(system.Scheduler).Queue(new ActionRunnable(() => wait.RunSynchronously(TaskScheduler.Default)));
+        return wait.Unwrap();
+    }
 
     private static async Task WaitForNodeAsync(ActorSystem system, Member seed, CancellationToken stop)
     {

@@ -173,11 +173,11 @@ internal static class ClientSystem
 
     /// <summary>Returns the local address from which this machine reaches a node.</summary>
     /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>
-    public static async Task<IPAddress> FindLocalAddressAsync(Member node)
+    public static IPAddress FindLocalAddress(Member node)
     {
         try
         {
-            return FindLocalAddress(await HostNames.ResolveAsync(node.Host).ConfigureAwait(false), node.Port);
+            return FindLocalAddress(HostNames.Resolve(node.Host), node.Port);
         }
         catch (Exception e) when (e is SocketException or ArgumentException)
         {

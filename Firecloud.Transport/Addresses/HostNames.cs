@@ -10,9 +10,9 @@ internal static class HostNames
     /// <param name="host">A host name, an IPv4 address or an IPv6 address, with or without brackets.</param>
     /// <param name="family">The only address family to return, or Unspecified for both families.</param>
     /// <exception cref="SocketException">The host has no address in the family.</exception>
-    public static async Task<IPAddress[]> ResolveAsync(string host, AddressFamily family = AddressFamily.Unspecified)
+    public static IPAddress[] Resolve(string host, AddressFamily family = AddressFamily.Unspecified)
     {
-        var found = IPAddress.TryParse(host, out var literal) ? [literal] : await LookUpAsync(host, family).ConfigureAwait(false);
+        var found = IPAddress.TryParse(host, out var literal) ? [literal] : Dns.GetHostAddresses(host, family);
         IPAddress[] usable =
         [
             .. found
@@ -22,12 +22,17 @@ internal static class HostNames
         return usable.Length > 0 ? usable : throw new SocketException((int)SocketError.HostNotFound);
     }
 
-    // Dns.GetHostAddressesAsync would make the same blocking call on the thread pool, which the application may have exhausted.
-    private static Task<IPAddress[]> LookUpAsync(string host, AddressFamily family) =>
-        Task.Factory.StartNew(
-            () => Dns.GetHostAddresses(host, family),
-            CancellationToken.None,
-            TaskCreationOptions.LongRunning | TaskCreationOptions.HideScheduler,
-            TaskScheduler.Default
-        );
+    /// <inheritdoc cref="Resolve"/>
+    /// <remarks>
+    /// A name is resolved on a new thread, because <see cref="Dns"/> would use the thread pool, which may be exhausted.
+    /// </remarks>
+    public static Task<IPAddress[]> ResolveAsync(string host, AddressFamily family = AddressFamily.Unspecified)
+    {
+        var lookup = new Task<IPAddress[]>(() => Resolve(host, family), TaskCreationOptions.LongRunning);
+        if (IPAddress.TryParse(host, out _))
+            lookup.RunSynchronously(TaskScheduler.Default);
+        else
+            lookup.Start(TaskScheduler.Default);
+        return lookup;
+    }
 }

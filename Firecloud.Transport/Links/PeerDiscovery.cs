@@ -7,7 +7,6 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
-using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Runtime;
@@ -46,7 +45,7 @@ internal sealed class PeerDiscovery(UdpNode node)
         PeerKey[] targets;
         try
         {
-            var addresses = await HostNames.ResolveAsync(host, node.LocalEndPoint.AddressFamily).ConfigureAwait(false);
+            var addresses = await node.ResolveAsync(host).ConfigureAwait(false);
             targets = [.. addresses.Select(address => PeerKey.From(new IPEndPoint(address, port)))];
         }
         catch (Exception e) when (e is SocketException or ArgumentException)

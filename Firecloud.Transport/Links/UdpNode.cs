@@ -209,6 +209,10 @@ internal sealed class UdpNode
     /// <summary>Closes the session with a peer and establishes a new session. Does nothing if there is no session.</summary>
     public void Reconnect(IPEndPoint peer) => Links.FindByKey(PeerKey.From(peer))?.Reconnect();
 
+    /// <summary>Returns the addresses of a host in the socket's address family. The task completes on a worker.</summary>
+    public Task<IPAddress[]> ResolveAsync(string host) =>
+        new WorkerCompletion<IPAddress[]>(Workers).Follow(HostNames.ResolveAsync(host, LocalEndPoint.AddressFamily));
+
     /// <summary>Flushes the queued data for a limited time, notifies all peers and closes the socket.</summary>
     /// <param name="lastMessage">A message to send on each open association before it closes, or null to send none.</param>
     public async Task ShutdownAsync(byte[]? lastMessage = null)
