@@ -1,6 +1,7 @@
 // A retry has a definite result only if the record lists every request since the retry's floor. On a contended key, that is far
 // more than the usual few entries. The owner remembers the evicted entries of such a key, and adds them to the key's last record
-// in each batch, which is the record that a new owner reads. See "Deduplication list rule" in docs/internals/protocol.md.
+// in each batch, which is the record that a new owner reads. It adds as many as requests normally need, and all of them before a
+// hand-over. See "Deduplication list rule" in docs/internals/protocol.md.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -19,11 +20,12 @@ internal sealed class ContendedKeys(int maxEntries)
     private readonly Dictionary<Record, History> _unsent = [];
 
     /// <summary>Tracks a write. Call this method before the record becomes the key's latest.</summary>
+    /// <param name="owner">The owner of the key's shard.</param>
     /// <param name="state">The state of the key.</param>
     /// <param name="record">The new record.</param>
     /// <param name="request">The request that caused the write, or null for an internal write.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void OnWrite(KeyState state, Record record, Request? request, long nowMs)
+    public void OnWrite(ShardOwner owner, KeyState state, Record record, Request? request, long nowMs)
     {
         if (state.Latest is not { } previous || maxEntries <= Record.MaxRecentRequests)
             return;
@@ -31,11 +33,11 @@ internal sealed class ContendedKeys(int maxEntries)
         {
             if (_histories.Count >= MaxKeys || !IsContended(state, previous, record, request))
                 return;
-            history = new History(previous);
+            history = new History(owner, previous, maxEntries);
             _histories.Add(state, history);
         }
         if (request is not null && record.TryFindRequest(request.Id, out var entry) && entry.Version == record.Version)
-            history.Add(entry, request.Floor, maxEntries);
+            history.Add(entry, request.Floor);
         history.LastWriteMs = nowMs;
         _unsent.Remove(previous);
         _unsent[record] = history;
@@ -50,20 +52,44 @@ internal sealed class ContendedKeys(int maxEntries)
         foreach (ref var write in writes.AsSpan())
         {
             if (write.Record is { } record && _unsent.TryGetValue(record, out var history))
-                write = write with { Record = history.TrimAndExtend(record) };
+                write = write with { Record = history.ExtendForBatch(record) };
         }
         _unsent.Clear();
     }
 
-    /// <summary>Forgets the keys that are no longer contended or no longer owned.</summary>
+    /// <summary>Returns the latest record of a key with all the entries that the owner remembers.</summary>
+    public Record GetFullyExtended(KeyState state) =>
+        _histories.TryGetValue(state, out var history) ? history.Extend(state.Latest!, maxEntries) : state.Latest!;
+
+    /// <summary>
+    /// Rewrites the contended keys of a shard with all remembered entries. A gateway that learns of the hand-over late has an old
+    /// floor, and would otherwise receive an unknown outcome from the next owner.
+    /// </summary>
+    public void SaveForHandOver(ShardOwner owner)
+    {
+        foreach (var (state, history) in GetHistories(owner).ToArray())
+        {
+            history.IsHandedOver = true;
+            owner.Rewrite(state, state.Latest!);
+        }
+    }
+
+    /// <summary>Returns true if a write to a contended key of the shard is in flight.</summary>
+    public bool IsSaving(ShardOwner owner) => GetHistories(owner).Any(each => each.Key.InFlight.Count > 0);
+
+    /// <summary>Forgets the keys that are idle or no longer owned. A full table also forgets those with few writers.</summary>
     public void OnTick(long nowMs)
     {
+        var isFull = _histories.Count >= MaxKeys;
         foreach (var (state, history) in _histories)
         {
-            if (state.Latest is null || !history.IsNeeded || nowMs - history.LastWriteMs > IdleAfterMs)
+            if (state.Latest is null || (isFull && !history.IsNeeded) || nowMs - history.LastWriteMs > IdleAfterMs)
                 _histories.Remove(state);
         }
     }
+
+    private IEnumerable<KeyValuePair<KeyState, History>> GetHistories(ShardOwner owner) =>
+        _histories.Where(each => each.Value.Owner == owner && each.Key.Latest is not null);
 
     private static bool IsContended(KeyState state, Record previous, Record record, Request? request)
     {
@@ -74,34 +100,47 @@ internal sealed class ContendedKeys(int maxEntries)
     }
 
     // All requests that have written a key since the watermark, oldest first.
-    private sealed class History(Record start)
+    private sealed class History(ShardOwner owner, Record start, int maxEntries)
     {
         private readonly List<DedupEntry> _entries = [.. start.RecentRequests];
         private RecordVersion _watermark = start.DedupWatermark;
         private int _capacity = start.PackedDedupList.Count;
 
+        public ShardOwner Owner => owner;
+
         public long LastWriteMs { get; set; }
+
+        public bool IsHandedOver { get; set; }
 
         public bool IsNeeded => _capacity > Record.MaxRecentRequests;
 
-        public void Add(DedupEntry entry, RecordVersion floor, int maxEntries)
+        public void Add(DedupEntry entry, RecordVersion floor)
         {
+            if (_entries.Count == 2 * maxEntries)
+            {
+                _watermark = GetWatermark(maxEntries);
+                _entries.RemoveRange(0, maxEntries);
+            }
             _entries.Add(entry);
             // Leave room for twice the lag of this request, because the requests that a failure interrupts have waited longer.
             _capacity = Math.Clamp(Math.Max(2 * CountSince(floor), _capacity - 1), Record.MaxRecentRequests, maxEntries);
         }
 
-        public Record TrimAndExtend(Record record)
+        public Record ExtendForBatch(Record record) =>
+            record.SizeInBytes > MaxRecordBytes ? record : Extend(record, IsHandedOver ? maxEntries : _capacity);
+
+        public Record Extend(Record record, int length)
         {
-            if (_entries.Count - _capacity is > 0 and var excess)
-            {
-                _watermark = RecordVersion.Max(_watermark, _entries[excess - 1].Version);
-                _entries.RemoveRange(0, excess);
-            }
-            if (_watermark >= record.DedupWatermark || record.SizeInBytes > MaxRecordBytes)
-                return record;
-            return record.WithDedupList(_watermark, CollectionsMarshal.AsSpan(_entries));
+            var omitted = Math.Max(0, _entries.Count - length);
+            var watermark = GetWatermark(omitted);
+            return watermark >= record.DedupWatermark
+                ? record
+                : record.WithDedupList(watermark, CollectionsMarshal.AsSpan(_entries)[omitted..]);
         }
+
+        // Returns the watermark of a list that omits the given number of the oldest entries.
+        private RecordVersion GetWatermark(int omitted) =>
+            omitted == 0 ? _watermark : RecordVersion.Max(_watermark, _entries[omitted - 1].Version);
 
         private int CountSince(RecordVersion floor)
         {

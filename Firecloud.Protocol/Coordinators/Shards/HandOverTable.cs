@@ -56,6 +56,8 @@ internal sealed class HandOverTable(ProposerContext context)
     public void Release(ShardOwner owner, MemberSet claimants, Ballot successor)
     {
         var handOver = GetOrAdd(owner);
+        if (!handOver.IsReleasing)
+            context.ContendedKeys.SaveForHandOver(owner);
         handOver.IsReleasing = true;
         handOver.Claimants |= claimants;
         if (successor > handOver.Successor)
@@ -110,7 +112,7 @@ internal sealed class HandOverTable(ProposerContext context)
     {
         var owner = handOver.Owner;
         var isOverdue = context.NowMs >= handOver.DeadlineMs || !context.Reachability.HasQuorum;
-        if (handOver.IsReleasing && (isOverdue || !owner.HasUndecidedWrites))
+        if (handOver.IsReleasing && (isOverdue || !IsWriting(owner)))
         {
             // Observe the successor's ballot first, so that the requests that have written nothing are redirected to it.
             owner.ObserveBallot(handOver.Successor);
@@ -129,6 +131,8 @@ internal sealed class HandOverTable(ProposerContext context)
         owner.ReleasedBallot = isContested ? handOver.Successor : handOver.Claimed;
         return true;
     }
+
+    private bool IsWriting(ShardOwner owner) => owner.HasUndecidedWrites || context.ContendedKeys.IsSaving(owner);
 
     private HandOver GetOrAdd(ShardOwner owner)
     {

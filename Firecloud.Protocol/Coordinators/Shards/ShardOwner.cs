@@ -372,9 +372,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
         var request = pendingOperation.Request;
-        var latest = state.Latest!;
         if (request.Operation.IsRead)
             return false;
+        var latest = pendingOperation.IsFirstAttempt ? state.Latest! : context.ContendedKeys.GetFullyExtended(state);
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {
             // An earlier attempt of this request is still in flight. Reply with the result of that attempt as soon as its record
@@ -504,7 +504,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var delayMs = pendingOperation is { } write ? context.Throttle(write.Request, state.Latest, record) : 0;
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
-        context.ContendedKeys.OnWrite(state, record, pendingOperation?.Request, context.NowMs);
+        context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
         context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
         state.Latest = record;
         if (pendingOperation is { IsFirstAttempt: false } retry)

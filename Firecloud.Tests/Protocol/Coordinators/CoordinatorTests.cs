@@ -1,6 +1,7 @@
 // Tests request ordering, forwarding and batching in the Coordinator, both alone and in an in-memory cluster of four
 // coordinators.
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -317,6 +318,32 @@ public class CoordinatorTests
 
             Assert.Equal(Enumerable.Range(4, Writes), calls.Select(call => (int)GatewayHarness.GetResult(call).Number).Order());
         }
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public void Late_retry_on_a_hot_key_has_a_definite_result(bool isHandedOver)
+    {
+        var limits = Limits.Proposer with { MaxDedupEntries = PackedDedupList.MaxEntries, HandOverTimeoutMs = 750 };
+        var cluster = new InMemoryCluster(1, Limits with { Proposer = limits with { BlindWriteDelayMs = 2000 } });
+        for (var round = 0; round < 2; round++)
+        {
+            for (var i = 0; i < 8; i++)
+                cluster.Submit(1, Operation.Increment(1));
+            cluster.RunUntilIdle();
+        }
+        var floor = cluster.Nodes[1].Gateway.GetFloor(0);
+        for (var i = 0; i < 100; i++)
+            cluster.Run(1, Operation.Increment(1));
+        foreach (var node in cluster.Nodes)
+            node.SetReachable([0, 1, 2, 3], demoted: isHandedOver ? [0] : []);
+        cluster.Run(1, Operation.Increment(1));
+        var owner = cluster.Nodes.Single(node => node.Proposer.OwnedShardCount > 0);
+
+        var retry = Make.Request(1, Operation.Increment(1), floor.Ballot, attempt: 2, floor: floor);
+        owner.Proposer.Submit(retry, LocalOrigin.Instance);
+
+        Assert.Empty(owner.Proposer.Outbox.Replies);
+        Assert.Equal(118, cluster.Run(1, Operation.Increment(0)).Number);
     }
 
     [Fact]
