@@ -25,7 +25,7 @@ internal sealed class OperationMeter(NodeCounters counters)
     /// <summary>Records a request that the node's own gateway has completed.</summary>
     public void Record(PendingRequest request, in OperationResult result)
     {
-        if (request.IsInternal || LockOperations.IsWait(request.Operation, result.Outcome))
+        if (!request.IsMetered(result.Outcome))
             return;
         var kind = request.Operation.IsRead ? OperationKind.Get : request.Operation.Kind;
         Record(CompletedRequest.From(kind, result, Stopwatch.GetElapsedTime(request.ReceivedTimestamp)));

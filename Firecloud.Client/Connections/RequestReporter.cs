@@ -33,7 +33,7 @@ internal sealed class RequestReporter(Action<int, RequestReport> send)
     /// <summary>Records a request that the client's gateway has completed.</summary>
     public void Add(PendingRequest request, in OperationResult result)
     {
-        if (request.IsInternal || LockOperations.IsWait(request.Operation, result.Outcome))
+        if (!request.IsMetered(result.Outcome))
             return;
         var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
         Add(CompletedRequest.From(request.Operation.Kind, result, latency), request.Target);

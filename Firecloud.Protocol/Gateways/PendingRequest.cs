@@ -68,6 +68,9 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal bool IsInternal { get; set; }
 
+    /// <summary>Returns true if the request metrics include this request, given its outcome.</summary>
+    internal bool IsMetered(Outcome outcome) => !IsInternal && !LockOperations.IsWait(Operation, outcome);
+
     /// <summary>
     /// Gets or sets a value indicating whether the request continues a transaction that holds locks. It then overtakes the other
     /// waiting requests of its principal.

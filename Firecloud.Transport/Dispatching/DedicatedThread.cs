@@ -68,19 +68,22 @@ internal sealed class DedicatedThread(string name) : Workers
         work = null;
         lock (_gate)
         {
-            for (var wasWoken = true; ; wasWoken = Monitor.Wait(_gate, GetWaitMs()))
+            while (!TryTakeDueTimer(out timer) && !_work.TryDequeue(out work))
             {
-                timer = _timers.Min;
-                if (timer?.DueAt <= Stopwatch.GetTimestamp())
-                    return _timers.Remove(timer);
-                timer = null;
-                if (_work.TryDequeue(out work))
-                    return true;
-                _isRunning = wasWoken || _timers.Count > 0;
-                if (!_isRunning)
-                    return false;
+                var wasWoken = Monitor.Wait(_gate, GetWaitMs());
+                if (wasWoken || _timers.Count > 0 || _work.Count > 0)
+                    continue;
+                _isRunning = false;
+                return false;
             }
+            return true;
         }
+    }
+
+    private bool TryTakeDueTimer(out OneShotTimer? timer)
+    {
+        timer = _timers.Min is { } first && first.DueAt <= Stopwatch.GetTimestamp() ? first : null;
+        return timer is not null && _timers.Remove(timer);
     }
 
     private int GetWaitMs()

@@ -31,22 +31,24 @@ internal sealed class DistributedLockQueues(ProposerOutbox outbox)
     {
         var operation = pending.Request.Operation;
         var queue = _queues.GetValueOrDefault(pending.Request.Key);
+        if (operation.Kind == OperationKind.CompareAndSet && queue?.Find(operation.Expected) is { } leaving)
+            Remove(queue, leaving, nowMs);
         if (!LockOperations.IsAcquire(operation))
+            return decision;
+        var isFree = decision.Writes;
+        var waiter = queue?.Find(operation.Value);
+        if (isFree && queue?.First == waiter)
         {
-            if (operation.Kind == OperationKind.CompareAndSet && queue?.Find(operation.Expected) is { } leaving)
-                Remove(queue, leaving, nowMs);
+            queue?.IsFree = false;
+            if (waiter is not null)
+                Remove(queue!, waiter, nowMs);
             return decision;
         }
-        var waiter = queue?.Find(operation.Value);
-        var isGranted = decision.Writes && queue?.First == waiter;
-        if (!isGranted && waiter is null && operation.Update!.WaitMs > 0)
-            waiter = TryAdd(owner, pending, ref queue);
-        queue?.IsFree = decision.Writes && !isGranted;
-        if (waiter is not null && isGranted)
-            Remove(queue!, waiter, nowMs);
-        else
-            waiter?.OnAttempt(nowMs, operation.Update!.WaitMs);
-        return isGranted || !decision.Writes ? decision : Decision.NoChange(Outcome.NotMatched);
+        if (operation.Update!.WaitMs > 0)
+            waiter ??= TryAdd(owner, pending, ref queue);
+        waiter?.OnAttempt(nowMs, operation.Update.WaitMs);
+        queue?.IsFree = isFree;
+        return isFree ? Decision.NoChange(Outcome.NotMatched) : decision;
     }
 
     /// <summary>Sends the response to a failed attempt of a waiting caller when the caller should try again.</summary>
@@ -80,8 +82,9 @@ internal sealed class DistributedLockQueues(ProposerOutbox outbox)
     {
         foreach (var queue in _queues.Values)
         {
-            foreach (var waiter in queue.Waiters.ToArray())
+            for (var next = queue.Waiters.First; next is { Value: var waiter }; )
             {
+                next = next.Next;
                 var isSilent = waiter.Held is null && nowMs - waiter.ActiveMs >= GraceMs;
                 if (isSilent || nowMs >= waiter.DeadlineMs)
                     Remove(queue, waiter, nowMs);

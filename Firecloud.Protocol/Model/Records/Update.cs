@@ -215,7 +215,7 @@ internal sealed record Update
             : ComparesDigests && operation.Expected!.Length != DigestBytes
                 ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
             : WaitMs > 0 && operation.Value?.Length > MaxWaiterNameBytes
-                ? $"The name of a waiting caller has {operation.Value.Length} bytes, but the limit is {MaxWaiterNameBytes}."
+                ? $"The name of a waiting caller has {operation.Value.Length} bytes, but the limit is {MaxWaiterNameBytes}. Use a shorter name."
             : Offset < 0 ? $"The offset is {Offset}, but it must not be negative."
             : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."

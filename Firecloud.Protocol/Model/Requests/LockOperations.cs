@@ -38,7 +38,7 @@ internal static class LockOperations
     public static bool IsAcquire(Operation operation) =>
         operation.Update is { If: UpdateCondition.Absent or UpdateCondition.AbsentOrWait, Change: UpdateChange.Set };
 
-    /// <summary>Returns true if a request with this outcome waits for another holder, so its duration is no latency.</summary>
+    /// <summary>Returns true if a request with this outcome has waited in the queue of a lock.</summary>
     public static bool IsWait(Operation operation, Outcome outcome) =>
         outcome == Outcome.NotMatched && operation.Update is { WaitMs: > 0 };
 
