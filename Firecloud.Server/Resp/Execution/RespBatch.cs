@@ -25,11 +25,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private const long MaxExpectedBytes = 4 << 20;
     private const int MaxSmallCount = 64;
     private const int MaxShortSequence = 3;
-    private const int MinBusyConnections = 24;
-
-    // Weights the node's load for batches that write, so that they switch from one transaction to individual requests at a lower
-    // load than read-only batches do. A transactional write costs more, because it stores two records per key.
-    private const int WriteCostFactor = 3;
 
     private readonly List<CommandCall> _calls = [];
     private readonly List<RespRequest> _direct = [];
@@ -38,7 +33,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private volatile bool _isAbandoned;
     private UnknownWrite? _writeToFence;
     private RespRequest[]? _sequence; // The requests to send one at a time, or null if all are sent concurrently.
-    private bool _hasWrites;
     private Key _sampledKey; // A random sample from the collection keys that this batch edits, used to detect contention.
     private int _sampleCount;
     private bool _hasEdits;
@@ -149,7 +143,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _operationCount = 0;
         _expectedBytes = 0;
         _queuedBytes = 0;
-        _hasWrites = false;
         Server.HotCollections.EndEdit(_hotEdit);
         _hotEdit = null;
         _sampleCount = 0;
@@ -239,7 +232,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private void AddUse(KeyUse use, int valueBytes, ref HashSet<Key>? largeKeys)
     {
         _operationCount++;
-        _hasWrites |= use.MayWrite;
         // A command reads each value once, however often it uses the key.
         if (use.NeedsValue && Server.GetExpectedBytes(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
             _expectedBytes += bytes;
@@ -256,26 +248,15 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             _calls.ForEach(call => call.Fail(refusal));
             return;
         }
-        var busyConnections = Server.Counters.AddBusyConnections(1);
-        try
-        {
-            var remaining = IsOrdered ? await SendInSequenceAsync(busyConnections) : await SendConcurrentlyAsync();
-            await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= new PlannedCommand(call)));
-        }
-        finally
-        {
-            Server.Counters.AddBusyConnections(-1);
-        }
+        var remaining = IsOrdered ? await SendInSequenceAsync() : await SendConcurrentlyAsync();
+        await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= new PlannedCommand(call)));
     }
 
-    // Sends the operations one after another if that is faster than a transaction, and returns the calls that have not run. A
-    // transaction takes three round trips for any number of commands, but needs several times more processor time per key. It is
-    // therefore slower if there are few commands, or if other connections already keep the node busy.
-    private async ValueTask<List<CommandCall>> SendInSequenceAsync(int busyConnections)
+    // Sends the operations one after another if that takes no more round trips than a transaction, and returns the calls that
+    // have not run.
+    private async ValueTask<List<CommandCall>> SendInSequenceAsync()
     {
-        var load = _hasWrites ? WriteCostFactor * busyConnections : busyConnections;
-        var isFaster = _calls.Count <= MaxShortSequence || load >= Math.Max(MinBusyConnections, _calls.Count / 2);
-        var usesTransaction = !isFaster || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
+        var usesTransaction = _calls.Count > MaxShortSequence || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
         if (usesTransaction)
             return _calls;
         _calls.ForEach(AddDirect);

@@ -3,7 +3,6 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>The statistics of the Redis protocol server, which the INFO command reports.</summary>
 internal sealed class RespCounters
 {
-    private int _busyConnections;
     private int _blockedClients;
     private long _connections;
     private long _commands;
@@ -48,7 +47,4 @@ internal sealed class RespCounters
     public void CountOutput(long bytes) => Interlocked.Add(ref _output, bytes);
 
     public void CountEvicted() => Interlocked.Increment(ref _evicted);
-
-    /// <summary>Changes the number of connections that are running a pipeline, and returns the new number.</summary>
-    public int AddBusyConnections(int count) => Interlocked.Add(ref _busyConnections, count);
 }

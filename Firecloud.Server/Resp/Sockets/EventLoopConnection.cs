@@ -13,13 +13,13 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
 {
     private const int SmallReadBytes = 2048;
     private const int LargeReadBytes = 16 * 1024;
+    private const int MaxBytesPerFlush = 64 * 1024;
 
     private readonly EventLoop _loop;
     private readonly Pipe _input;
     private readonly SocketWriter _output;
     private readonly CancellationTokenSource _inputEnded = new();
     private int _watchId;
-    private int _readBytes = SmallReadBytes;
     private int _isClosing;
 
     /// <summary>Creates the connection and starts reading.</summary>
@@ -112,7 +112,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         // The loop may call Read between an abort and CloseSocket. Commands that arrive in that gap must not run.
         if (Volatile.Read(ref _isClosing) != 0)
             return;
-        var buffer = _input.Writer.GetSpan(_readBytes);
+        var buffer = _input.Writer.GetSpan(SmallReadBytes);
         var length = Socket.Receive(buffer, SocketFlags.None, out var error);
         if (error == SocketError.WouldBlock)
             return;
@@ -122,13 +122,26 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
             EndInput(error == SocketError.Success ? null : new ConnectionResetException($"The connection failed: {error}."));
             return;
         }
-        _readBytes = length == buffer.Length ? LargeReadBytes : SmallReadBytes;
         _input.Writer.Advance(length);
+        if (length == buffer.Length)
+            ReadRest(MaxBytesPerFlush - length);
         var flush = _input.Writer.FlushAsync(); // This call runs the connection's commands if it is waiting for input.
         if (flush.IsCompleted)
             return;
         _loop.Unwatch(Socket, _watchId);
         _ = ResumeReadingAsync(flush);
+    }
+
+    // Reads the rest of a pipeline, which would otherwise run as several transactions. The next Read reports a closed connection.
+    private void ReadRest(int maxBytes)
+    {
+        while (maxBytes > 0)
+        {
+            var buffer = _input.Writer.GetSpan(LargeReadBytes);
+            var length = Socket.Receive(buffer, SocketFlags.None, out _);
+            _input.Writer.Advance(length);
+            maxBytes = length == buffer.Length ? maxBytes - length : 0;
+        }
     }
 
     private async Task ResumeReadingAsync(ValueTask<FlushResult> flush)
