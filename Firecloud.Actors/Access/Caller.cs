@@ -95,8 +95,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : PageKeys.Contains(request.Key.Span) ? PageKeys.GetCollectionKey(request.Key.Span).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
         )
-        ?? GetCommitDenial(request)
-        ?? GetBackupDenial(request);
+        ?? GetCommitDenial(request);
 
     /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
     public string? GetDenial(KeyInterval interval) =>
@@ -128,11 +127,6 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     }
 
     private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
-
-    private static string? GetBackupDenial(Request request) =>
-        TransactionKeys.IsBackupList(request.Key) && RunningBackup.HasUnsupported(request.Operation.Value)
-            ? "This client is too old to take a consistent backup. Use the same version as the nodes."
-            : null;
 
     // Checks that the caller may write every key listed in a transaction's commit record. Nodes apply those writes with full
     // rights, so a forged record could otherwise change other users' keys.

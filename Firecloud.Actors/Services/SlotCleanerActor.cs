@@ -141,7 +141,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private async ValueTask<bool> TryDeleteAsync(RangeEntry slot)
     {
         var isGone = false;
-        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, node.Configuration.Shards, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, Rules.Protocol))
         {
             if (_isStopped)
                 return false;

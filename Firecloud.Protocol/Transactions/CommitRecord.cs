@@ -8,8 +8,7 @@ namespace Firecloud.Protocol.Transactions;
 /// </summary>
 /// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
 /// <param name="Writes">The new states of the written keys.</param>
-/// <param name="Backups">The list of running backups in a commit from before version 1.0, or null.</param>
-internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes, byte[]? Backups)
+internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes)
 {
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
     public const int MaxWriteOverheadBytes = 64;
@@ -61,8 +60,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         {
             var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
             var attempt = reader.ReadVarint();
-            var backups = reader.ReadOptionalBytes();
-            if (backups is not null)
+            if (reader.ReadOptionalBytes() is not null) // Skip the reserved field.
                 reader.ReadFixed64();
             (TransactionId, RecordVersion)? leader = IsCommit(slotValue)
                 ? null
@@ -80,7 +78,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 var expiresAt = reader.ReadExpiry(out var leaseMs);
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
-            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes, backups) { Leader = leader } : null;
+            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes) { Leader = leader } : null;
         }
         catch (MalformedBytesException)
         {
@@ -98,9 +96,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         var kind = Writes.Any(write => write.Value is not null) ? WithValues : OnlyDeletes;
         writer.WriteByte(Leader is null ? kind : (byte)(kind | PreparedFlag));
         writer.WriteVarint(Attempt);
-        writer.WriteOptionalBytes(Backups);
-        if (Backups is not null)
-            writer.WriteFixed64(0);
+        writer.WriteOptionalBytes(null);
         if (Leader is var (id, slotVersion))
         {
             id.Write(writer);

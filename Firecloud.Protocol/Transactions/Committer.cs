@@ -103,7 +103,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private (Key, Operation) Propose(TransactionPart part, TransactionPart leader)
     {
         TransactionWrite[] writes = [.. part.Keys.Select(key => key.Write).OfType<TransactionWrite>()];
-        part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes, null);
+        part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes);
         var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
         var (slot, operation) = CreateSlotWrite(part, record);
         if (Validate(writes, operation.Value!.Length) is { } error)

@@ -8,8 +8,6 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Attempt">The number of the attempt that added the entry.</param>
 internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attempt = 0)
 {
-    // The state bytes of the entries that this version writes. Lower values identify a backup by a client from before version
-    // 1.0, which is consistent only if transactions keep their commit records for it. Transactions no longer do so.
     private const byte State = 4;
     private const byte RestoreState = 5;
 
@@ -24,12 +22,8 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
     /// </summary>
     public bool IsRestore { get; init; }
 
-    /// <summary>Returns true if a list contains a backup by a client from before version 1.0, which must not complete.</summary>
-    public static bool HasUnsupported(byte[]? list) => Split(list).Any(entry => !IsSupported(entry));
-
-    /// <summary>Decodes the supported entries of a list. The result is empty if the value is null or invalid.</summary>
-    public static List<RunningBackup> Decode(byte[]? value) =>
-        [.. Split(value).Where(IsSupported).Select(entry => DecodeEntry(entry))];
+    /// <summary>Decodes a list. The result is empty if the value is null or invalid.</summary>
+    public static List<RunningBackup> Decode(byte[]? value) => [.. Split(value).Select(entry => DecodeEntry(entry))];
 
     /// <summary>Encodes a list of backups. The result is null for an empty list, so that the key is deleted.</summary>
     public static byte[]? Encode(IReadOnlyList<RunningBackup> backups)
@@ -48,8 +42,6 @@ internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attem
 
     /// <summary>Returns the entry of a backup in a list, or the default value if the list has none.</summary>
     public static RunningBackup Find(byte[]? list, Guid id) => Decode(list).Find(backup => backup.Id == id);
-
-    private static bool IsSupported(byte[] entry) => entry[StateOffset] is State or RestoreState;
 
     private static IEnumerable<byte[]> Split(byte[]? list) =>
         list is null || list.Length % EntryBytes != 0 ? [] : list.Chunk(EntryBytes);

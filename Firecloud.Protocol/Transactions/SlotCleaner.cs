@@ -15,13 +15,12 @@ internal static class SlotCleaner
     private const int TimeoutMs = 5000;
 
     /// <summary>
-    /// Applies the writes recorded in a commit slot and then deletes the slot, unless the slot has changed or a backup needs it.
+    /// Applies the writes recorded in a commit slot and then deletes the slot, unless the slot has changed.
     /// </summary>
     /// <param name="slot">The key of the slot.</param>
     /// <param name="idleVersion">The version that the slot has had for some time.</param>
-    /// <param name="shards">The number of shards in the cluster.</param>
     /// <param name="rules">The protocol's safety rules.</param>
-    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, int shards, Rules rules)
+    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, Rules rules)
     {
         var read = new Phase([(slot, Operation.Get)], TimeoutMs);
         yield return read;
@@ -40,13 +39,6 @@ internal static class SlotCleaner
                 var gets = new Phase([.. unfinished.Select(request => (request.Key, Operation.Get))], TimeoutMs);
                 yield return gets;
                 if (Array.Exists(gets.Results, r => r is not ({ Kind: ResultKind.Done } or { Reason: RefusalCode.BadRequest })))
-                    yield break;
-            }
-            if (RunningBackup.HasUnsupported(commit.Backups))
-            {
-                var backups = new Phase([(TransactionKeys.ForBackupList(slot.Shard(shards)), Operation.Get)], TimeoutMs);
-                yield return backups;
-                if (!backups.IsDone || backups.Results[0].Value is not null)
                     yield break;
             }
         }

@@ -264,30 +264,16 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             yield return read;
             OnRead(unread, read);
         }
-        if (HasFailed)
+        // A transaction on one key takes effect at its lock, and so needs no check.
+        if (HasFailed || all is [{ MayBeLocked: true }])
             yield break;
         // Verify that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys
         // are checked too, because an unconditional write can overwrite a lock.
-        var writers = _parts.FindAll(part => part.Keys.Exists(key => key.MayWrite));
-        var check = CreateCheck(all, writers.Select(part => part.Slot!.Key));
-        if (check.Requests.Count == 0)
+        if (all.Length == 0)
             yield break;
+        var check = CreateCheck(all);
         yield return check;
         OnChecked(all, check);
-        for (var i = 0; i < writers.Count; i++)
-        {
-            var slot = writers[i].Slot!.Key;
-            var list = check.Results[all.Length + i];
-            var hasReadList = HasSucceeded(list, slot, writers[i]);
-            if (!hasReadList || !RunningBackup.HasUnsupported(list.Value))
-                continue;
-            // A backup by a client from before version 1.0 could save only a part of this transaction. Deleting the list of
-            // running backups makes that backup fail instead.
-            var removal = Operation.CompareAndSet(list.Version, null);
-            var cancel = new Phase([(context.GetBackupList(slot), removal)], RemainingUntilCommitMs) { IsUrgent = true };
-            yield return cancel;
-            HasSucceeded(cancel.Results[0], slot, writers[i]);
-        }
     }
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
@@ -317,16 +303,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // Creates the phase that validates the keys and reads the lists of running backups. The locks are held during this phase, so
-    // a backup that starts later sees either the locks or the committed writes.
-    internal Phase CreateCheck(TransactionKey[] toCheck, IEnumerable<Key> backupListsOf) =>
-        new(
-            [
-                .. toCheck.Select(key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen))),
-                .. backupListsOf.Select(key => (context.GetBackupList(key), Operation.Get)),
-            ],
-            RemainingUntilCommitMs
-        )
+    private Phase CreateCheck(TransactionKey[] toCheck) =>
+        new(Array.ConvertAll(toCheck, key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen))), RemainingUntilCommitMs)
         {
             IsUrgent = true,
             IsCancellable = true,

@@ -7,11 +7,9 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
@@ -163,52 +161,12 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Theory]
-    [InlineData(true, true, false)]
-    [InlineData(true, false, true)]
-    [InlineData(false, true, true)]
-    public void SlotCleaner_keeps_a_commit_record_only_while_a_running_backup_needs_it(bool wasRecording, bool runs, bool deletes)
-    {
-        var commit = new CommitRecord(1, [], CreateList(wasRecording));
-        var list = runs ? CreateList(isRecording: false) : null;
-        var hasDeleted = false;
-        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, 4, Rules.Protocol))
-        {
-            hasDeleted |= phase.Requests.Any(request => request.Operation.DeletesKey);
-            phase.Results =
-            [
-                .. phase.Requests.Select(r => Done(r.Key == TransactionKeys.ForBackupList(0) ? list : commit.Encode())),
-            ];
-        }
-        Assert.Equal(deletes, hasDeleted);
-    }
-
-    [Fact]
-    public void Transaction_unregisters_the_backup_of_a_legacy_client_before_committing()
-    {
-        var context = new TransactionContext(() => 0, () => 1, () => new SizeLimits(100, 100), () => Make.Map(4));
-        var transaction = new Transaction(context, [new TransactionKey(new Key("k"), mayWrite: true)], 1000, 1);
-        var (result, hasRemoved) = (Done(CreateList(isRecording: true)) with { Version = Make.Version(1, 1) }, false);
-        foreach (var phase in transaction.Run().TakeWhile(phase => phase != Phase.Evaluation))
-        {
-            phase.Results = [.. phase.Requests.Select(_ => result)];
-            hasRemoved |= phase.Requests.Any(request =>
-                TransactionKeys.IsBackupList(request.Key) && request.Operation.DeletesKey
-            );
-        }
-        Assert.True(hasRemoved);
-    }
-
-    [Fact]
-    public async Task Node_refuses_to_register_the_backup_of_a_legacy_client() =>
-        Assert.Contains("too old", (await Client.RunAsync(ListKey, Operation.Put(CreateList(true)), Timeout, default)).Message);
-
-    [Theory]
     [InlineData("own:key", true)]
     [InlineData("other:key", false)]
     public void Caller_may_commit_only_writes_within_its_prefixes(string key, bool isAllowed)
     {
         var caller = new Caller(new Principal("user", AccessLevel.Write, ["own:"u8.ToArray()]), default);
-        var commit = new CommitRecord(1, [new TransactionWrite(new Key(key), default, [1], ValueKind.String, 0, 0)], null);
+        var commit = new CommitRecord(1, [new TransactionWrite(new Key(key), default, [1], ValueKind.String, 0, 0)]);
         var request = new Request(
             default,
             TransactionKeys.ForSlot(1),
@@ -220,12 +178,6 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         );
         Assert.Equal(isAllowed, caller.GetDenial(request) is null);
     }
-
-    // Encodes a list with one running backup, whose state byte follows its 16-byte ID. Only clients older than version 1.0 write
-    // state 2 (recording).
-    private static byte[] CreateList(bool isRecording) => [.. new byte[16], (byte)(isRecording ? 2 : 4), .. new byte[12]];
-
-    private static OperationResult Done(byte[]? value) => new(ResultKind.Done) { Outcome = Outcome.Applied, Value = value };
 
     private static int Parse(byte[]? balance) => balance is null ? 0 : int.Parse(balance, CultureInfo.InvariantCulture);
 

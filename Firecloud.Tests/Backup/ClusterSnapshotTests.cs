@@ -70,13 +70,13 @@ public sealed class ClusterSnapshotTests
         using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
         var (key, version) = (new Key("k"), Make.Version(1, 1));
         var held = new TransactionLock(new TransactionId(1, 1), version, 1, 250) { Version = version, WallMs = 1 };
-        var prepared = new CommitRecord(1, [new(key, version, [2], ValueKind.String, 0, 0)], null)
+        var prepared = new CommitRecord(1, [new(key, version, [2], ValueKind.String, 0, 0)])
         {
             Leader = (new TransactionId(2, 7), version),
         };
         Put(key, [1], held);
         Put(TransactionKeys.ForSlot(1), prepared.Encode(), null);
-        Put(TransactionKeys.ForSlot(2), new CommitRecord(committedAttempt, [], null).Encode(), null);
+        Put(TransactionKeys.ForSlot(2), new CommitRecord(committedAttempt, [], null).Encode());
         Assert.Equal(expected, Assert.Single(Save(store, msPerRound: 0)!));
 
         void Put(Key target, byte[] value, TransactionLock? holder) =>

@@ -244,8 +244,7 @@ public sealed class ReleasedDataTests : IDisposable
             var (created, locked) = (GetVersion(key, slotNumber * 10), GetVersion(key, slotNumber * 10 + 1));
             var commit = new CommitRecord(
                 1,
-                [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)],
-                null
+                [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)]
             );
             Write(
                 store,

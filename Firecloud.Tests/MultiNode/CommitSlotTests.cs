@@ -28,11 +28,11 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
             new(new Key("a"), default, Make.Bytes("committed"), ValueKind.String, 0, 0),
             new(TransactionKeys.ForSlot(2), default, [1], ValueKind.String, 0, 0),
         ];
-        var tooLarge = new CommitRecord(1, [writes[0] with { Value = new byte[(1 << 20) + 1] }], null);
+        var tooLarge = new CommitRecord(1, [writes[0] with { Value = new byte[(1 << 20) + 1] }]);
         var commit = new Phase([(Slot, Operation.Put(tooLarge.Encode()))], TimeoutMs);
         await client.Transactions.RunAsync([commit], null, CancellationToken.None);
         Assert.Equal(RefusalCode.BadRequest, commit.Results[0].Reason);
-        await RunAsync(client, Slot, Operation.Put(new CommitRecord(1, writes, null).Encode()));
+        await RunAsync(client, Slot, Operation.Put(new CommitRecord(1, writes).Encode()));
         await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Put([1]));
         // Forge the lock too: its commit slot version refers to a member that does not exist.
         var held = new TransactionLock(new TransactionId(1, 1), Make.Version(1, 1, node: 7), Priority: 1, TimeoutMs: 1);

@@ -180,7 +180,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         [
             .. "abc".Select(key => new TransactionWrite(new Key([(byte)key]), default, [1], default, 0, 0)),
         ];
-        var commit = Operation.CompareAndSet(Make.Version(1, 1), new CommitRecord(1, writes[..2], null).Encode());
+        var commit = Operation.CompareAndSet(Make.Version(1, 1), new CommitRecord(1, writes[..2]).Encode());
         End(slot, Operation.Put(CommitRecord.Empty));
         End(writes[0].Key, TransactionStep.CreateLock(new TransactionLock(id, default, 1, 1), 1));
         End(writes[0].Key, TransactionStep.CreateFinish(id, null));

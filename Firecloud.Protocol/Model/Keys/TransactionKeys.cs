@@ -33,7 +33,7 @@ internal static class TransactionKeys
     public static bool IsSlot(ReadOnlySpan<byte> key) =>
         key.Length == SlotPrefix.Length + SlotNameBytes && key.StartsWith(SlotPrefix);
 
-    /// <summary>Returns the key that lists the running backups of a shard. A transaction reads it before it commits.</summary>
+    /// <summary>Returns the key that lists the running backups of a shard.</summary>
     public static Key ForBackupList(int shard) => ReservedKeys.CreateInShard((uint)shard, BackupListName);
 
     /// <summary>Returns true if the key lists the running backups of a shard.</summary>

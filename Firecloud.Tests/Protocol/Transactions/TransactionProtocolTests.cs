@@ -106,7 +106,7 @@ public sealed class TransactionProtocolTests
         Run([Keys[0]], Make.Put("new"), stopBefore: OperationKind.Finish);
         var slot = TransactionKeys.ForSlot(Rules.Protocol.Transactions.GetSlotName(Keys[0], 1));
 
-        foreach (var phase in SlotCleaner.Delete(slot, Call(slot, Operation.Get).Version, Shards, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(slot, Call(slot, Operation.Get).Version, Rules.Protocol))
         {
             phase.Results =
             [
@@ -127,7 +127,7 @@ public sealed class TransactionProtocolTests
     {
         var keys = Enumerable.Range(1, Transaction.MaxKeys - 1).Select(i => new Key($"{i}")).Append(Keys[0]);
         TransactionWrite[] writes = [.. keys.Select(key => new TransactionWrite(key, default, [1], ValueKind.String, 0, 0))];
-        Call(TransactionKeys.ForSlot(1), Operation.Put(new CommitRecord(1, writes, null).Encode()));
+        Call(TransactionKeys.ForSlot(1), Operation.Put(new CommitRecord(1, writes).Encode()));
         Call(Keys[0], TransactionStep.CreateLock(new(new(1, 1), default, Priority: 1, TimeoutMs: 1), waitPriority: 1));
 
         Assert.Equal([1], Call(Keys[0], Operation.Get).Value);
@@ -183,7 +183,7 @@ public sealed class TransactionProtocolTests
             new(Keys[0], Make.Version(1, 1), HashValue.Encode([([1], [2])]), ValueKind.Hash, 9, 5),
             new(Keys[1], Make.Version(1, 2), null, ValueKind.String, 0, 0),
         ];
-        var (valid, codec) = (new CommitRecord(1, writes, [1]).Encode(), new Codec(4, Shards));
+        var (valid, codec) = (new CommitRecord(1, writes).Encode(), new Codec(4, Shards));
         for (var i = 0; i < 5000; i++)
         {
             var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0));

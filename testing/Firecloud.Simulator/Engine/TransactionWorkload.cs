@@ -208,7 +208,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         var slot = target ?? _slots[Math.Max(0, _slots.Count - 1 - _random.Next(4))];
         if (GetRecord(node, slot).VisibleVersion is not { IsNone: false } version)
             return;
-        var phases = SlotCleaner.Delete(slot, version, simulation.Options.Shards, simulation.Rules).GetEnumerator();
+        var phases = SlotCleaner.Delete(slot, version, simulation.Rules).GetEnumerator();
         new SimPhaseRunner(simulation, node, phases, CleanerStopRate).Advance();
     }
 

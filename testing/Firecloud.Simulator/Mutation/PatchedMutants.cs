@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.Mutation;
 /// <summary>The faulty protocol variants that patch the source code, because no virtual rule exists to override.</summary>
 internal static class PatchedMutants
 {
-    private const string BeforeCheck = "[||]var writers = _parts.FindAll(";
+    private const string BeforeCheck = "[||]if (all.Length == 0) yield break; var check";
 
     public static IReadOnlyList<Mutant> SingleCell { get; } =
     [
@@ -190,7 +190,7 @@ internal static class PatchedMutants
             "EarlyCheck",
             "A transaction checks each key before it acquires the next one.",
             TransactionSwarms.StalledClients,
-            new Patch("[|!HasFailed && unread.Length > 0|]", "false"),
+            new Patch("[|!HasFailed && unread.Length > 0|]", "!HasFailed && unread.Length > 0 && all.Length == 1"),
             new Patch(
                 BeforeCheck,
                 """
@@ -205,7 +205,7 @@ foreach (var one in all.Chunk(1))
     }
     if (HasFailed)
         yield break;
-    var early = CreateCheck(one, []);
+    var early = CreateCheck(one);
     yield return early;
     OnChecked(one, early);
 }
@@ -403,12 +403,6 @@ all = [];
             "A backup prefers the record in the source of a move.",
             BackupSwarms.Moves,
             new Patch("[|new[] { importer, exporter }|]", "new[] { exporter, importer }")
-        ),
-        Create(
-            "GlobalBackupList",
-            "One shard lists the running backups of all shards.",
-            OutageSwarms.Outage,
-            new Patch("ForBackupList([|key.Shard(getMap()!.Shards.Count)|])", "0")
         ),
         Create(
             "CommitWithoutLeader",
