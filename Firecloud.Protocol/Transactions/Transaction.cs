@@ -17,9 +17,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>The maximum number of keys in a transaction.</summary>
     public const int MaxKeys = 8192;
 
-    // The time reserved for the commit, capped at a quarter of the transaction's timeout. No commit starts with less time left,
-    // because it could time out with an unknown outcome.
-    private const int MaxCommitReserveMs = 500;
+    // The time reserved for a fast commit. No commit starts with less time left, because its outcome could be unknown.
+    private const int FastCommitReserveMs = 500;
 
     // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
@@ -74,7 +73,11 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     internal long RemainingMs => _deadlineMs - context.NowMs;
 
-    internal long RemainingUntilCommitMs => RemainingMs - (_isReadOnly ? 0 : Math.Min(timeoutMs / 4, MaxCommitReserveMs));
+    internal long RemainingUntilCommitMs => RemainingMs - (_isReadOnly ? 0 : CommitReserveMs);
+
+    private int CommitReserveMs => Math.Min(timeoutMs / 4, Math.Max(FastCommitReserveMs, 2 * context.WriteMs));
+
+    private int LockTimeoutMs => context.ScaleLockTimeout(_lockTimeoutMs) + _lockExtensionMs;
 
     /// <summary>Returns a refusal if a transaction has too many keys, or null if the count is within the limit.</summary>
     public static OperationResult? ValidateKeyCount(int count) =>
@@ -116,7 +119,10 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         {
             foreach (var phase in RunAttempt())
             {
+                var startMs = context.NowMs;
                 yield return phase;
+                if (phase.Requests is [var (key, _), ..] && TransactionKeys.IsSlot(key.Span) && phase.IsDone)
+                    context.OnWriteCompleted(context.NowMs - startMs);
                 AddSilentCells(phase);
             }
         }
@@ -223,7 +229,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         if (part.Lock is null)
             slot.LastAttempt = Rules.GetNextAttempt(slot.LastAttempt);
         var lockTimeoutMs = Math.Min(
-            _lockTimeoutMs + _lockExtensionMs + (_keys.Count / KeysPerTimeoutMs),
+            LockTimeoutMs + (_keys.Count / KeysPerTimeoutMs),
             TransactionLock.MaxTimeoutMs
         );
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
@@ -364,7 +370,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // attempt early if its locks would probably expire during that work, so that the work is not done twice.
     internal void ReserveLockTime(long workMs)
     {
-        HasFailed |= Math.Min(workMs, TransactionLock.MaxTimeoutMs) > _lockTimeoutMs + _lockExtensionMs;
+        HasFailed |= Math.Min(workMs, TransactionLock.MaxTimeoutMs) > LockTimeoutMs;
         _lockExtensionMs = (int)Math.Min(2 * (context.NowMs - _evaluationStartMs + workMs), TransactionLock.MaxTimeoutMs);
     }
 

@@ -40,13 +40,17 @@ internal sealed class TransactionContext(
 
     private const int AnyShard = -1;
 
+    // The longest write for which the lock timeout suffices. Slower writes lengthen the timeout in proportion.
+    private const double FastWriteMs = 50;
+
     // With several cells, commit slots are pooled per shard, so that a slot always moves between cells together with its keys.
     private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
     private long _throttledUntilMs = long.MinValue;
+    private volatile int _writeMs;
 
     public Rules Rules { get; init; } = Rules.Protocol;
 
-    /// <summary>Gets the <see cref="TransactionLock.TimeoutMs"/> of a transaction's first attempt.</summary>
+    /// <summary>Gets the <see cref="TransactionLock.TimeoutMs"/> of a first attempt while writes are fast.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
     /// <summary>Gets the cache of B-tree pages, or null if there is none.</summary>
@@ -64,6 +68,18 @@ internal sealed class TransactionContext(
     /// that phase instead of running it in the background. Throttling an earlier phase would hold the locks longer.
     /// </summary>
     public bool IsThrottled => NowMs < Volatile.Read(ref _throttledUntilMs);
+
+    /// <summary>Gets the recent duration of a write that waits for no lock, in milliseconds.</summary>
+    public int WriteMs => _writeMs;
+
+    /// <summary>
+    /// Records the duration of a write to a commit slot. The estimate rises slowly and falls immediately, so that one failover
+    /// does not prolong the locks of later transactions.
+    /// </summary>
+    public void OnWriteCompleted(long durationMs) => _writeMs = (int)Math.Min(durationMs, ((3L * _writeMs) + durationMs + 3) / 4);
+
+    /// <summary>Lengthens a lock timeout in proportion to the duration of writes, if they are slow.</summary>
+    public int ScaleLockTimeout(int timeoutMs) => (int)(timeoutMs * Math.Max(1, _writeMs / FastWriteMs));
 
     public void OnThrottled() => Volatile.Write(ref _throttledUntilMs, NowMs + (2 * Reply.MaxDelayMs));
 
