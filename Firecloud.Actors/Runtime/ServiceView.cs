@@ -43,7 +43,7 @@ internal sealed record ServiceView
         }
         MemberSet listening = [.. view.Usable.Where(member => addresses[member].Server.Length > 0)];
         var candidates = (listening.IsEmpty ? view.Usable : listening) - view.Avoided - view.WarmingUp;
-        var owner = candidates.IsEmpty ? node.Self : node.Configuration.GetPreferredOwner(0, candidates);
+        var owner = candidates.IsEmpty ? node.Self : node.Configuration.GetPreferredOwner(candidates);
         var sentinels = votes.AllMembers.Without(node.Self).Select(member => addresses[member].Sentinel);
         return new ServiceView
         {

@@ -219,14 +219,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private Predicate<int> GetShardFilter()
     {
         var configuration = _configuration;
-        var responsive = _responsive;
-        var withSpace = _responsive - _full;
-        return shard =>
-            configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing
-            && (
-                configuration.GetPreferredOwner(shard, responsive) == node.Self
-                || configuration.GetPreferredOwner(shard, withSpace) == node.Self
-            );
+        var isCollector = configuration.GetPreferredOwner(_responsive) == node.Self || configuration.GetPreferredOwner(_responsive - _full) == node.Self;
+        return shard => isCollector && configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing;
     }
 
     private void StartIfDue(Scan scan, Candidate found)

@@ -84,7 +84,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public ConfigurationRecord LatestRecord => PendingUpdate ?? _record;
 
     /// <summary>Gets a value indicating whether this node is responsible for reconfiguring its cell.</summary>
-    public bool IsPreferredMember => _record.Configuration.GetPreferredOwner(0, _activeMembers) == self;
+    public bool IsPreferredMember => _record.Configuration.GetPreferredOwner(_activeMembers) == self;
 
     /// <summary>Handles the installation of a configuration record on the local node.</summary>
     public void OnConfigurationInstalled(ConfigurationRecord installed)

@@ -147,7 +147,7 @@ internal sealed class Admission(Proposer proposer)
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var isHigher = requiredBallot > owner.HighestSeen;
         var highestBallot = isHigher ? requiredBallot : owner.HighestSeen;
-        var isRemoteOwner = _context.Reachability.ShouldRedirect(owner.Shard, highestBallot, request);
+        var isRemoteOwner = _context.Reachability.ShouldRedirect(highestBallot, request);
         var raisesLocalBallot = owner.IsOwner ? isHigher : !isRemoteOwner;
         if (raisesLocalBallot && !CanTakeOver(owner, isRemoteOwner: false))
             return true;
@@ -168,7 +168,7 @@ internal sealed class Admission(Proposer proposer)
     {
         var request = origin.Request;
         var gateway = origin.Gateway;
-        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.Shard, owner.HighestSeen, request))
+        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.HighestSeen, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.

@@ -498,9 +498,9 @@ internal sealed class Coordinator
     {
         var responsive = _context.Reachability.Responsive;
         var mustForward = remote.IsForwardable && reply.Status == ReplyStatus.Redirect;
-        var owner = mustForward ? _configuration.GetOwner(reply.Shard, reply.Ballot, responsive) : -1;
+        var owner = mustForward ? _configuration.GetOwner(reply.Ballot, responsive) : -1;
         if (mustForward && _context.Reachability.IsDemoted && !responsive.Contains(owner))
-            owner = _configuration.GetPreferredOwner(reply.Shard, responsive);
+            owner = _configuration.GetPreferredOwner(responsive);
         if (owner < 0 || !responsive.Contains(owner))
         {
             _clientRequests.Release(remote);

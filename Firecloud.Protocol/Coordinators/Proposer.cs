@@ -286,7 +286,7 @@ internal sealed class Proposer
         owner = GetOwner(key.Shard(Configuration.Shards));
         if (!Configuration.Placement.Serves(key, owner.Shard))
             return false;
-        var isResponsible = owner.IsOwner || Reachability.IsPreferredOwner(owner.Shard);
+        var isResponsible = owner.IsOwner || Reachability.IsPreferredOwner;
         if (!isResponsible || !Reachability.HasQuorum || Calls.IsHalfFull || Context.HandOvers.Contains(owner.Shard))
             return false;
         return owner.IsOwner || !Context.HandOvers.TryClaim(owner);

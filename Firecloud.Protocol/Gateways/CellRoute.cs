@@ -144,7 +144,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         var owner = Shards.GetOwner(pending.Shard);
         if (owner >= 0 && usable.Contains(owner))
             return owner;
-        return Configuration.GetPreferredOwner(pending.Shard, usable);
+        return Configuration.GetPreferredOwner(usable);
     }
 
     /// <summary>Returns the member that receives a redirected request, or -1 if none is available.</summary>
@@ -155,14 +155,14 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     {
         const int MaxHops = 3;
         pending.Mode |= RequestMode.AsOwner;
-        var owner = Configuration.GetOwner(pending.Shard, ballot, Responsive);
+        var owner = Configuration.GetOwner(ballot, Responsive);
         pending.Hops++;
         if (pending.Hops > MaxHops || !Responsive.Contains(owner))
         {
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;
             Shards.ForgetOwner(pending.Shard);
-            return Configuration.GetPreferredOwner(pending.Shard, Responsive - pending.MembersWithoutQuorum);
+            return Configuration.GetPreferredOwner(Responsive - pending.MembersWithoutQuorum);
         }
         if (owner != from)
             Shards.SetOwner(pending.Shard, owner);

@@ -452,7 +452,7 @@ internal sealed class Gateway
         if (!canAvoidExcluded || Router.Select(pending) != route)
             Send(pending);
         else
-            Send(pending, route.Configuration.GetPreferredOwner(pending.Shard, others));
+            Send(pending, route.Configuration.GetPreferredOwner(others));
     }
 
     // Handles a coordinator's report that it has no quorum. Another coordinator may still reach a quorum over different network

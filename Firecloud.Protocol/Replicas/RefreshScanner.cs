@@ -49,7 +49,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     private Configuration _configuration = null!;
     private MemberSet _usable;
     private MemberSet _owners;
-    private bool _ownsShards;
+    private int _owner;
     private bool _hasSealedShards;
     private ulong _lastId;
     private long _nowMs;
@@ -116,12 +116,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         _configuration = configuration;
         _usable = usable;
         _owners = usable - Demoted;
-        int[] owned =
-        [
-            .. Enumerable.Range(0, configuration.Shards).Where(s => configuration.GetPreferredOwner(s, _owners) == self),
-        ];
-        _ownsShards = owned.Length > 0;
-        _hasSealedShards = owned.Any(shard => configuration.GetRole(shard) == ShardRole.Exporting);
+        _owner = configuration.GetPreferredOwner(_owners);
+        _hasSealedShards = _owner == self && configuration.Placement.IsExporting;
         foreach (var scan in _scans.Where(scan => scan.Kind != RefreshScan.Tombstones))
         {
             scan.Position = null;
@@ -138,11 +134,11 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         scan.Awaited = MemberSet.Empty;
         scan.MayContinue = false;
         scan.NextMs = _nowMs + ResponseTimeoutMs;
-        foreach (var owned in keys.GroupBy(GetOwner))
-            Send(owned.Key, [.. owned]);
-        if (keys.Count == 0 && scan is { HasMore: true, Kind: RefreshScan.NewlyDue })
+        if (keys.Count > 0)
+            Send(_owner, [.. keys]);
+        else if (scan is { HasMore: true, Kind: RefreshScan.NewlyDue })
             Send(self, []); // An empty batch yields to queued requests, and its response resumes the scan.
-        else if (keys.Count == 0)
+        else
             Rest(scan);
 
         void Send(int owner, Key[] owned)
@@ -219,7 +215,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     {
         var hasShardsToScan = scan.Kind switch
         {
-            RefreshScan.NewlyDue => _ownsShards,
+            RefreshScan.NewlyDue => _owner == self,
             RefreshScan.Sealed => _hasSealedShards,
             _ => true,
         };
@@ -239,7 +235,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     private bool IsReported(RefreshScan scan, long dueAt, Key key)
     {
         var shard = key.Shard(_configuration.Shards);
-        var isOwn = GetOwner(key) == self;
+        var isOwn = _owner == self;
         if (scan == RefreshScan.Sealed)
             return isOwn && _configuration.GetRole(shard) == ShardRole.Exporting;
         if (!_configuration.Placement.Serves(key, shard))
@@ -265,8 +261,6 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
             }
         }
     }
-
-    private int GetOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _owners);
 
     private sealed class Scan(RefreshScan kind)
     {

@@ -68,7 +68,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PartitionAsync([0], [1, 2, 3]);
 
         await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
-        await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(shard, candidates: [1, 2, 3]));
+        await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(candidates: [1, 2, 3]));
 
         // Repeat the write until the node owns the shard, because on a busy machine another node can briefly take the shard over.
         Task AwaitOwnerAsync(int node) =>

@@ -56,34 +56,33 @@ internal sealed class Reachability(Configuration configuration, int self)
         return reconnected;
     }
 
-    public bool IsPreferredOwner(int shard) => configuration.GetPreferredOwner(shard, Responsive) == self;
+    public bool IsPreferredOwner => configuration.GetPreferredOwner(Responsive) == self;
 
     /// <summary>
     /// Returns true if this node may reacquire a shard. The node must be both the shard's most recent and its preferred owner, a
     /// quorum must be responsive, and no member's disk may be full.
     /// </summary>
-    public bool CanReclaim(int shard, Ballot highestSeen)
+    public bool CanReclaim(Ballot highestSeen)
     {
         var wasLastOwner = !highestSeen.IsNone && highestSeen.Node == self;
-        return wasLastOwner && IsPreferredOwner(shard) && HasQuorum && DiskFullMembers.IsEmpty;
+        return wasLastOwner && IsPreferredOwner && HasQuorum && DiskFullMembers.IsEmpty;
     }
 
     /// <summary>
     /// Returns true if a request should be redirected to the shard's current or expected owner, which avoids dueling proposers. A
-    /// request is redirected only to a responsive member that has a higher priority for the shard, unless this node is demoted.
+    /// request is redirected only to a responsive member that has a higher priority, unless this node is demoted.
     /// </summary>
-    /// <param name="shard">The shard of the request's key.</param>
     /// <param name="highestBallot">The highest known ballot of the shard, whose holder is assumed to be the owner.</param>
     /// <param name="request">The request to route.</param>
-    public bool ShouldRedirect(int shard, Ballot highestBallot, Request request)
+    public bool ShouldRedirect(Ballot highestBallot, Request request)
     {
         if (IsDemoted)
             return true;
-        var owner = configuration.GetOwner(shard, highestBallot, Responsive);
+        var owner = configuration.GetOwner(highestBallot, Responsive);
         var hasRemoteOwner = owner >= 0 && owner != self;
         var mustOwn = (request.Mode & RequestMode.MustOwn) != 0;
         if (!hasRemoteOwner || mustOwn)
             return false;
-        return Responsive.Contains(owner) && configuration.Rank(shard, owner) < configuration.Rank(shard, self);
+        return Responsive.Contains(owner) && configuration.Rank(owner) < configuration.Rank(self);
     }
 }

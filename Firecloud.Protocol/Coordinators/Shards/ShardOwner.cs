@@ -100,7 +100,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         }
         ObserveBallot(minBallot);
-        if (!IsOwner && context.Reachability.ShouldRedirect(Shard, HighestSeen, request))
+        if (!IsOwner && context.Reachability.ShouldRedirect(HighestSeen, request))
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
             return;
@@ -304,7 +304,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
         ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
-        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(Shard, HighestSeen);
+        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(HighestSeen);
         _consecutiveReads = countsTowardsReclaim ? _consecutiveReads + 1 : 0;
         if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;

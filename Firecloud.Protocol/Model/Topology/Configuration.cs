@@ -115,22 +115,13 @@ internal sealed class Configuration
     public Configuration WithPlacement(Placement? placement) =>
         new(Members, Votes, Shards, Epoch) { StoredPlacement = placement };
 
-    /// <summary>Returns a member's rank in the preference order for owning a shard. Rank 0 is the most preferred.</summary>
-    /// <param name="shard">The shard index.</param>
+    /// <summary>Returns a member's rank in the preference order for owning shards. Rank 0 is the most preferred.</summary>
     /// <param name="member">The member index.</param>
     /// <remarks>
     /// The master is always preferred, because its extra vote lets it reach a quorum with a response from just one other member.
-    /// The order of the other members is rotated by the shard index.
+    /// All shards have the same order, because a commit log needs one owner for all of them.
     /// </remarks>
-    public int Rank(int shard, int member)
-    {
-        var master = Votes.Master;
-        if (member == master)
-            return 0;
-        var others = Members.Count - (master < 0 ? 0 : 1);
-        var position = master >= 0 && member > master ? member - 1 : member;
-        return (master < 0 ? 0 : 1) + (position + shard) % others;
-    }
+    public int Rank(int member) => member == Votes.Master ? 0 : member + 1;
 
     /// <summary>Returns the member slots that have the same store as in an earlier configuration.</summary>
     public MemberSet GetUnchangedMembers(Configuration previous)
@@ -139,17 +130,13 @@ internal sealed class Configuration
         return [.. slots.Where(slot => Members[slot].HasSameStore(previous.Members[slot]))];
     }
 
-    /// <summary>
-    /// Returns the index of the most preferred owner of a shard among the candidates, or -1 if there are no candidates.
-    /// </summary>
-    /// <param name="shard">The shard index.</param>
-    /// <param name="candidates">The candidates.</param>
-    public int GetPreferredOwner(int shard, MemberSet candidates)
+    /// <summary>Returns the index of the most preferred owner among the candidates, or -1 if there are no candidates.</summary>
+    public int GetPreferredOwner(MemberSet candidates)
     {
         var best = -1;
         for (var i = 0; i < Members.Count; i++)
         {
-            if (candidates.Contains(i) && (best < 0 || Rank(shard, i) < Rank(shard, best)))
+            if (candidates.Contains(i) && (best < 0 || Rank(i) < Rank(best)))
                 best = i;
         }
         return best;
@@ -159,15 +146,14 @@ internal sealed class Configuration
     /// Returns the index of the shard's owner, which is the member that created the given ballot. If the ballot is not from the
     /// current epoch, returns the most preferred candidate instead.
     /// </summary>
-    /// <param name="shard">The shard index.</param>
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
     /// <param name="candidates">The candidates for the next owner.</param>
-    internal int GetOwner(int shard, Ballot highest, MemberSet candidates) =>
+    internal int GetOwner(Ballot highest, MemberSet candidates) =>
         // Ignore round 0, which has no owner. It occurs, for example, in records that were copied from another cell.
         highest.Epoch == Epoch
         && highest.Round > 0
             ? highest.Node
-            : GetPreferredOwner(shard, candidates);
+            : GetPreferredOwner(candidates);
 
     /// <summary>
     /// Returns true if the given slot is occupied by a member with the given address, regardless of when that member joined.

@@ -174,9 +174,9 @@ public class ReReplicationTests
     [Fact]
     public void Reconfigurator_keeps_its_progress_while_a_higher_priority_member_temporarily_takes_over()
     {
-        var preferred = ThreeMembers.GetPreferredOwner(0, [0, 1, 2]);
+        var preferred = ThreeMembers.GetPreferredOwner([0, 1, 2]);
         var others = MemberSet.Of(0, 1, 2).Without(preferred);
-        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), Changed, _random);
+        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(others), Changed, _random);
         reconfigurator.OnTick(0, others);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         var started = Assert.IsType<ReReplication>(reconfigurator.ReReplication);

@@ -157,7 +157,7 @@ public class OwnerBoundsTests
     [Fact]
     public void Non_preferred_member_redirects_a_write_to_an_unowned_shard_unless_told_to_take_ownership()
     {
-        var preferred = Make.Configuration().GetPreferredOwner(0, [0, 1, 2, 3]);
+        var preferred = Make.Configuration().GetPreferredOwner([0, 1, 2, 3]);
         var other = new OwnerHarness(self: (preferred + 1) % 4);
         other.Submit(Make.Request(1, Make.Put("v")));
         Assert.Equal((ReplyStatus.Redirect, true), (other.ReplyTo(1)!.Status, other.ReplyTo(1)!.Ballot.IsNone));

@@ -14,35 +14,12 @@ public class ConfigurationTests
     [InlineData(1, 1, 1)]
     [InlineData(1)]
     [InlineData(3, 1, 1, 1, 1, 1, 1, 1)]
-    public void Ownership_preference_of_each_shard_ranks_all_members_with_the_master_first(params int[] votes)
+    public void GetPreferredOwner_returns_the_master_or_else_the_first_candidate(params int[] votes)
     {
         var configuration = Make.Configuration(16, votes);
-        var firstChoices = new HashSet<int>();
-        for (var shard = 0; shard < 16; shard++)
-        {
-            var ranks = Enumerable.Range(0, votes.Length).Select(m => configuration.Rank(shard, m)).ToArray();
-            Assert.Equal(Enumerable.Range(0, votes.Length), ranks.Order());
-            if (configuration.Votes.Master >= 0)
-                Assert.Equal(0, ranks[configuration.Votes.Master]);
-            firstChoices.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
-        }
-        // Check that the shards are spread over the members. Apart from the master, which always ranks first, every member must
-        // be the preferred owner of at least one shard.
-        Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), firstChoices.Count);
-    }
-
-    [Fact]
-    public void GetPreferredOwner_returns_the_candidate_with_the_highest_priority()
-    {
-        var configuration = Make.Configuration(7);
-        for (var shard = 0; shard < 7; shard++)
-        {
-            foreach (var candidates in MemberSet.FirstN(4).GetSubsets())
-            {
-                var expected = candidates.OrderBy(m => configuration.Rank(shard, m)).Append(-1).First();
-                Assert.Equal(expected, configuration.GetPreferredOwner(shard, candidates));
-            }
-        }
+        var master = configuration.Votes.Master;
+        foreach (var candidates in MemberSet.FirstN(votes.Length).GetSubsets())
+            Assert.Equal(candidates.OrderBy(m => m != master).Append(-1).First(), configuration.GetPreferredOwner(candidates));
     }
 
     [Fact]
