@@ -134,9 +134,11 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     {
         if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))
             return null;
-        foreach (var write in CommitRecord.Decode(request.Operation.Value)?.Writes ?? [])
+        if (CommitRecord.Decode(request.Operation.Value) is not { } commit)
+            return null;
+        foreach (var key in commit.Writes.Select(write => write.Key).Concat(commit.Reads.Select(read => read.Key)))
         {
-            if (GetDenial(AccessLevel.Write, GetKeyOrLockName(write.Key.Bytes)) is { } denial)
+            if (GetDenial(AccessLevel.Write, GetKeyOrLockName(key.Bytes)) is { } denial)
                 return denial;
         }
         return null;

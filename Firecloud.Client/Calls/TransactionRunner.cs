@@ -52,8 +52,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <summary>Runs a transaction. The locks are removed in the background after the task has completed.</summary>
     /// <param name="keys">The distinct keys. A server must have authorized them for its user.</param>
     /// <param name="evaluate">
-    /// Runs operations on the keys, or calls <see cref="Transaction.Abort"/>. It sees a consistent state, and can be called again
-    /// with a newer one. If it throws, nothing is written and the task faults with the exception.
+    /// Runs operations on the keys, or calls <see cref="Transaction.Abort"/>. It can be called again with a newer state. If
+    /// it throws, nothing is written and the task faults with the exception.
     /// </param>
     /// <param name="timeout">The time in which the transaction must produce its result.</param>
     /// <param name="flow">
@@ -63,6 +63,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <param name="priority">The priority to inherit if this transaction retries an earlier one, and otherwise null.</param>
     /// <param name="filter">The filter for the reads, or null to keep all values.</param>
     /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
+    /// <param name="needsSnapshot">False if <paramref name="evaluate"/> may see a state that fails the validation.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
     public Task<OperationResult> RunAsync(
         TransactionKey[] keys,
@@ -72,12 +73,14 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         CancellationToken cancellationToken,
         long? priority = null,
         ReadFilter? filter = null,
-        bool mayLock = true
+        bool mayLock = true,
+        bool needsSnapshot = true
     )
     {
         var transaction = new Transaction(Context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
         {
             MayLockReads = mayLock && !connection.Rights.IsReadOnly,
+            NeedsSnapshot = needsSnapshot,
         };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
         _ = RunAsync(transaction, evaluate, flow, filter, result, cancellationToken);

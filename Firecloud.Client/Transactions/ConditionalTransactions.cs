@@ -58,7 +58,7 @@ internal static class ConditionalTransactions
         var succeeded = false;
         var entries = new List<Entry?>();
         using var call = new TransactionCall(store, cancellationToken);
-        await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true)
+        await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true, needsSnapshot: false)
             .ConfigureAwait(false);
         return new TxnResult(succeeded, entries);
 

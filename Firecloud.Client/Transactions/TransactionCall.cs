@@ -44,14 +44,15 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         TransactionKey[] keys,
         Func<Transaction, ValueTask> evaluate,
         ReadFilter? filter = null,
-        bool mayLock = true
+        bool mayLock = true,
+        bool needsSnapshot = true
     )
     {
         _kind = Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get;
         _failure = null;
         return ThrowIfFailed(
             await store
-                .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock)
+                .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock, needsSnapshot)
                 .ConfigureAwait(false)
         );
     }

@@ -45,6 +45,7 @@ internal sealed class Admission(Proposer proposer)
         var ballot = owner.Ballot;
         var seen = owner.HighestSeen;
         var wasHandingOver = _context.HandOvers.Contains(owner.Shard);
+        var affected = GetAffected(owner);
         origin.IsForwardable = CanForward(request);
         proposer.Submit(request, origin);
         if (gateway.From.IsTrusted)
@@ -53,7 +54,7 @@ internal sealed class Admission(Proposer proposer)
         // block other clients.
         var hasClaimed = !wasHandingOver && _context.HandOvers.Contains(owner.Shard);
         if (owner.Ballot != ballot || hasClaimed)
-            _lastTakeoverMs[(owner, false)] = _context.NowMs;
+            _lastTakeoverMs[(affected, false)] = _context.NowMs;
         var raisesRemoteBallot = !owner.IsOwner && owner.HighestSeen != seen && CanForward(request);
         if (raisesRemoteBallot)
             _lastTakeoverMs[(owner, true)] = _context.NowMs;
@@ -147,7 +148,7 @@ internal sealed class Admission(Proposer proposer)
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var isHigher = requiredBallot > owner.HighestSeen;
         var highestBallot = isHigher ? requiredBallot : owner.HighestSeen;
-        var isRemoteOwner = _context.Reachability.ShouldRedirect(highestBallot, request);
+        var isRemoteOwner = _context.Reachability.ShouldRedirect(owner == owner.Governing ? highestBallot : owner.Governing.HighestSeen, request);
         var raisesLocalBallot = owner.IsOwner ? isHigher : !isRemoteOwner;
         if (raisesLocalBallot && !CanTakeOver(owner, isRemoteOwner: false))
             return true;
@@ -156,8 +157,11 @@ internal sealed class Admission(Proposer proposer)
     }
 
     private bool CanTakeOver(ShardOwner owner, bool isRemoteOwner) =>
-        !_lastTakeoverMs.TryGetValue((owner, isRemoteOwner), out var lastTakeoverMs)
+        !_lastTakeoverMs.TryGetValue((isRemoteOwner ? owner : GetAffected(owner), isRemoteOwner), out var lastTakeoverMs)
         || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
+
+    // Taking a shard also takes the commit log, and with it all other shards.
+    private static ShardOwner GetAffected(ShardOwner owner) => owner.Governing.IsOwner ? owner : owner.Governing;
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
@@ -168,11 +172,11 @@ internal sealed class Admission(Proposer proposer)
     {
         var request = origin.Request;
         var gateway = origin.Gateway;
-        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.HighestSeen, request))
+        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.Governing.HighestSeen, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
-            _context.Outbox.Reply(origin, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
+            _context.Outbox.Reply(origin, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.Governing.HighestSeen });
             return;
         }
         // To verify the requested ballot, this node must take over the shard. Apply the rate limit for takeovers, so that an
@@ -185,7 +189,7 @@ internal sealed class Admission(Proposer proposer)
             return;
         }
         if (isUntrustedTakeover)
-            _lastTakeoverMs[(owner, false)] = _context.NowMs;
+            _lastTakeoverMs[(GetAffected(owner), false)] = _context.NowMs;
         owner.BecomeOwner();
         _verifications.Add(
             new BallotVerification(origin, owner, requestedBallot, owner.HighestSeen, _context.Calls.StartConfirm(owner))

@@ -476,6 +476,7 @@ internal sealed class Coordinator
     {
         var requests = Gateway.Outbox[_self];
         var replies = Proposer.Outbox.Replies;
+        _context.Log?.Advance();
         while (requests.Count > 0 || replies.Count > 0)
         {
             foreach (var request in Drain(requests))
@@ -488,6 +489,7 @@ internal sealed class Coordinator
                     Gateway.OnReply(_self, reply);
             }
             _clientRequests.StartWaiting(_context.NowMs);
+            _context.Log?.Advance();
         }
     }
 

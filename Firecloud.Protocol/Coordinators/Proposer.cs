@@ -29,6 +29,9 @@ internal sealed class Proposer
     private readonly CrashVectorInterner _crashVectors;
     private readonly TombstonePurger _purger;
 
+    // The last gap number of each member's replica, and the last call that started before this node knew the number.
+    private readonly (ulong Number, ulong LastCallId)[] _gaps = new (ulong, ulong)[Votes.MaxMembers];
+
     public Proposer(Configuration configuration, int self, ulong boot, ProposerLimits limits, Rules? rules = null)
         : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, previous: null)) { }
 
@@ -38,6 +41,8 @@ internal sealed class Proposer
         _shards = new ShardOwner?[Configuration.Shards];
         _purger = new TombstonePurger(Context);
         _crashVectors = new CrashVectorInterner(Configuration.Members.Count);
+        if (context.Limits.LogSlots > 0 && Configuration.Placement.HasCommitLog)
+            context.Log = new CommitLog(context, GetOwner);
     }
 
     public ProposerContext Context { get; }
@@ -51,7 +56,7 @@ internal sealed class Proposer
     public int OwnedShardCount => _shards.Count(s => s is { IsOwner: true });
 
     /// <inheritdoc cref="ShardOwner.HasUndecidedWrites"/>
-    public bool HasUndecidedWrites => _shards.Any(s => s is { HasUndecidedWrites: true });
+    public bool HasUndecidedWrites => Context.Log?.HasUndecidedWrites ?? _shards.Any(s => s is { HasUndecidedWrites: true });
 
     public int CachedKeyCount => _shards.Sum(s => s?.CachedKeyCount ?? 0);
 
@@ -189,6 +194,8 @@ internal sealed class Proposer
         var from = response.From; // This is the authenticated sender and not the last relay, so no vote counts twice.
         var crashVector = _crashVectors.Intern(from, response.CrashVector);
         RecordLatency(from, response);
+        if (response.GapNumber != _gaps[from].Number)
+            _gaps[from] = (response.GapNumber, Calls.LastId);
         foreach (var item in response.Items)
             OnResponse(from, crashVector, item);
     }
@@ -310,6 +317,13 @@ internal sealed class Proposer
             Calls.Acknowledge(item.CallId, hasQuorum: false);
         if (call is null)
             return;
+        // A member with a new gap number may lack a committed write without marking it.
+        if (call is RecordCall { Owner: null } read && (item.Status == ReplicaStatus.Marked || call.Id <= _gaps[from].LastCallId))
+        {
+            Calls.Acknowledge(item.CallId, hasQuorum: false);
+            RedirectToOwner(read);
+            return;
+        }
         switch (item.Status)
         {
             case ReplicaStatus.Refused:
@@ -474,7 +488,7 @@ internal sealed class Proposer
             Attempt = request.Attempt,
             Status = status,
             Shard = shard,
-            Ballot = _shards[shard]?.HighestSeen ?? Ballot.None,
+            Ballot = GetOwner(shard).GetBallotFor(status),
             Chosen = _shards[shard]?.NewestChosen ?? RecordVersion.None,
             VotesReachable = status == ReplyStatus.DiskFull ? Reachability.VotesWithDiskSpace : Reachability.Votes,
         };

@@ -244,6 +244,9 @@ internal sealed record Reply
     /// </summary>
     public bool IsOutcomeRecorded { get; init; }
 
+    /// <inheritdoc cref="OperationResult.IsSpeculative"/>
+    public bool IsSpeculative { get; init; }
+
     /// <summary>Gets the time for which the gateway should hold the result back, in order to slow down the writer.</summary>
     public int DelayMs { get; init; }
 
@@ -286,6 +289,7 @@ internal sealed record Reply
             LeaseMs = LeaseMs,
             HasExpired = HasExpired,
             IsThrottled = DelayMs > 0,
+            IsSpeculative = IsSpeculative,
         };
 
     // If a Lock or Peek finds no value, the otherwise unused VisibleVersion carries the version of the last deletion.

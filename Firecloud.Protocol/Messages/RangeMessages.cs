@@ -209,6 +209,9 @@ internal sealed record RangePage(
     /// <summary>Gets the key counts of the responder's store at the time the page was read.</summary>
     public KeyTotals Totals { get; init; }
 
+    /// <inheritdoc cref="ReplicaResponse.GapNumber"/>
+    public ulong GapNumber { get; init; }
+
     /// <summary>
     /// Gets a value indicating whether the responder is still erasing shards that have moved to another cell. The totals then
     /// include keys of those shards.

@@ -51,6 +51,9 @@ internal enum ReplicaStatus : byte
     /// tombstone of the same or a higher version in the shard.
     /// </summary>
     TooOld = 4,
+
+    /// <summary>The Read returns no record, because the replica's commit log has a newer write to the key.</summary>
+    Marked = 5,
 }
 
 /// <summary>One operation in a <see cref="ReplicaRequest"/>.</summary>
@@ -127,4 +130,8 @@ internal sealed record ReplicaResponse(
     ulong Boot,
     CrashVector CrashVector,
     IReadOnlyList<ReplicaResponseItem> Items
-);
+)
+{
+    /// <summary>Gets a number that changes whenever the replica may have lost track of a write in the commit log.</summary>
+    public ulong GapNumber { get; init; }
+}

@@ -4,6 +4,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Ranges;
 
@@ -72,12 +73,43 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
     /// <param name="add">Receives each key that has a value, in key order.</param>
     public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)
     {
-        return UserKeys.SelectMany(interval => Scan(interval, _cells, Visit));
+        List<(Key Key, Record Record)> log = [];
+        var cells = Array.FindAll(_cells, cell => cell.Configuration.Placement.HasCommitLog);
+        foreach (var round in Scan(LogSlots.Interval, cells, VisitLogSlot))
+            yield return round;
+        var logged = new Queue<(Key Key, Record Record)>(
+            log.Where(write => !ReservedKeys.Contains(write.Key) && !missing.Contains(write.Key, home.Shards))
+                .OrderBy(write => write.Key, Key.ByBytes)
+                .ThenByDescending(write => write.Record.Version)
+                .DistinctBy(write => write.Key)
+        );
+        foreach (var round in UserKeys.SelectMany(interval => Scan(interval, _cells, Visit)))
+            yield return round;
+        AddLoggedBefore(null);
+
+        IEnumerable<SnapshotRound> VisitLogSlot(Key _, Record slot)
+        {
+            log.AddRange(LogCodec.Decode(slot.Value));
+            return [];
+        }
+
+        // Adds the keys that exist only in the commit log.
+        void AddLoggedBefore(Key? end)
+        {
+            for (; logged.TryPeek(out var next) && (end is null || Key.ByBytes.Compare(next.Key, end.Value) < 0); logged.Dequeue())
+            {
+                if (next.Record.Value is not null)
+                    add(next.Key, next.Record);
+            }
+        }
 
         IEnumerable<SnapshotRound> Visit(Key key, Record record)
         {
             if (missing.Contains(key, home.Shards))
                 yield break;
+            AddLoggedBefore(key);
+            if (logged.TryPeek(out var newest) && newest.Key == key && logged.Dequeue().Record.Version > record.Modified)
+                record = newest.Record;
             if (record.Lock is { Id: var holder })
             {
                 foreach (var round in ReadSlot(holder.Slot))

@@ -62,6 +62,7 @@ internal sealed class RangeReader(
     private NearestQuorum _nearest = new(configuration.Votes, self);
     private MemberSet _usable;
     private MemberSet _suspected;
+    private ulong[] _gapNumbers = new ulong[Votes.MaxMembers]; // Copied on each change, because the rounds refer to it.
     private long _hadQuorumMs;
     private ulong _nonce = (ulong)random.NextInt64();
 
@@ -131,6 +132,15 @@ internal sealed class RangeReader(
     {
         if (_awaitingPages.Find(r => r.Round!.Request.Nonce == page.Nonce) is not { Round: { } round } read)
             return;
+        if (page.GapNumber != round.GapNumbers[page.From])
+        {
+            // The page may lack a committed write without marking it. Members that respond from now on have that write.
+            _gapNumbers = [.. _gapNumbers];
+            _gapNumbers[page.From] = page.GapNumber;
+            _awaitingPages.Remove(read);
+            StartRound(read, nowMs);
+            return;
+        }
         round.Add(page);
         if (round.Selected.Contains(page.From))
             _nearest.RecordLatency(page.From, nowMs - round.StartedMs);
@@ -360,6 +370,7 @@ internal sealed class RangeReader(
         var members = _nearest.SelectNext(_usable - _suspected) & _usable;
         read.Round = new RangeRound(request, _configuration, _rules)
         {
+            GapNumbers = _gapNumbers,
             Selected = members,
             StartedMs = nowMs,
             RetryAtMs = nowMs + HedgeDelayMs + (long)Math.Min(RetryIntervalMs, _nearest.GetHedgeDelayMs(members)),

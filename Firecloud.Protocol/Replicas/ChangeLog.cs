@@ -73,8 +73,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     /// <param name="before">The metadata of the record that was replaced.</param>
     public void Add(Key key, Record record, RecordMetadata before = default)
     {
-        if (PageKeys.Contains(key.Span))
-            return; // Skip B-tree pages, because every change to a collection also writes its root key.
+        if (PageKeys.Contains(key.Span) || LogSlots.Contains(key))
+            return; // The change that such a record belongs to also writes a user's key.
         // Skip the records that a shard move has merely copied, with two exceptions. A copied transaction lock is logged, because
         // its transaction may still commit, and the watcher's read waits for that outcome. The record that replaces a lock is
         // logged too, for watches that started after the lock was logged.

@@ -41,13 +41,15 @@ internal static class RangePageServer
     /// <param name="request">The request, which specifies the interval and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
     /// <param name="rules">The protocol's safety rules, or null for the standard rules.</param>
+    /// <param name="marks">The marks of the commit log, or null if the cell has no log.</param>
     public static RangePage ReadPage(
         IRecordStore store,
         Configuration configuration,
         int self,
         RangePageRequest request,
         int maxBytes,
-        Rules? rules = null
+        Rules? rules = null,
+        LogMarks? marks = null
     )
     {
         maxBytes = request.Reader == PageReader.Client ? Math.Min(maxBytes, MaxPageBytes) : GetBulkPageBytes(maxBytes);
@@ -62,7 +64,8 @@ internal static class RangePageServer
         var records = request.InLeafOrder
             ? ReadLeaves(store, request.Interval, configuration.Shards)
             : store.GetRange(request.Interval, request.IsReverse, maxRecords + 1);
-        foreach (var (key, stored) in records)
+        var order = new RangeOrder(request.IsReverse, request.InLeafOrder, configuration.Shards);
+        foreach (var (key, stored) in marks?.AddTo(records, request.Interval, order) ?? records)
         {
             var pageBytes = keyBytes + (request.Content == RangePageContent.Keys ? 0 : valueBytes);
             hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
@@ -79,7 +82,8 @@ internal static class RangePageServer
         }
         return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
-            Totals = store.Totals,
+            Totals = store.Totals with { Locked = store.Totals.Locked + (marks?.Count ?? 0) },
+            GapNumber = marks?.GapNumber ?? 0,
         };
     }
 

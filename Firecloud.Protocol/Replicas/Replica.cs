@@ -33,6 +33,7 @@ internal sealed class Replica
 
     // The following fields belong to one epoch and are recreated when the epoch changes.
     private Configuration _configuration;
+    private LogMarks? _marks; // Null if the cell has no commit log. The marks are kept across epochs.
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
     private RangePageQueue _pageQueue = null!;
@@ -81,7 +82,9 @@ internal sealed class Replica
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
+        _marks = new LogMarks(store, configuration.Shards, random);
         StartEpoch(configuration);
+        _marks?.Load();
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
 
@@ -353,7 +356,7 @@ internal sealed class Replica
             return;
         if (request.Reader == PageReader.Client)
             Pacer.OnClientRequests(1);
-        var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
+        var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
         if (request.Reader is PageReader.Replica or PageReader.Reconfigurator)
         {
             // A page for a record stream must wait until any purges are synced, because its reader also acts on which keys are
@@ -446,6 +449,8 @@ internal sealed class Replica
             // A stalled replica differs from all others, and the records that it copied would accumulate in memory.
             if (!IsSyncStalled)
                 _antiEntropy.OnTick(nowMs);
+            if (_refreshScanner.TooOldKeys.Count == 0 && _marks?.TakeOverdue(nowMs) is { } slot)
+                _refreshScanner.TooOldKeys.Enqueue((slot, 0)); // The request makes a member take the log and replay it.
             _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
         }
         CollectOutput();
@@ -490,9 +495,11 @@ internal sealed class Replica
     {
         _configuration = configuration;
         _changeLog.StartEpoch(configuration.Placement);
+        if (!configuration.Placement.HasCommitLog)
+            _marks = null;
         _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
         {
-            OnCopied = _changeLog.Add,
+            OnCopied = OnStored,
             StreamLimits = _limits.Stream,
         };
         _refreshScanner.TooOldKeys = _antiEntropy.TooOldKeys;
@@ -500,7 +507,8 @@ internal sealed class Replica
         {
             Rules = _rules,
             StoreUnaccepted = _antiEntropy.StoreUnaccepted,
-            OnAccepted = _changeLog.Add,
+            OnAccepted = OnStored,
+            Marks = _marks,
             OnPurged = key => _antiEntropy.Pass?.OnPurged(key),
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
@@ -510,6 +518,12 @@ internal sealed class Replica
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _bulk.StartEpoch(ServeRangePage, new IngestQueue(_store, configuration, _self, _afterSync, _rules));
         StartErasing();
+    }
+
+    private void OnStored(Key key, Record record, RecordMetadata before)
+    {
+        _marks?.OnStored(key, record);
+        _changeLog.Add(key, record, before);
     }
 
     // Starts erasing the stale records left by shard moves. Only stale records in a shard that has moved to this cell delay
@@ -552,6 +566,7 @@ internal sealed class Replica
             IsRecovering = false,
         };
         _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+        _marks?.Load();
         StartErasing();
     }
 

@@ -13,11 +13,11 @@ internal class PageRules
     public virtual bool AllowsRootRead(byte[]? backups) => backups is null;
 
     /// <summary>
-    /// Returns the operation with which the garbage collector reads a tree's root. The read waits if the key is locked, because
-    /// the transaction may have written pages that the root does not refer to yet. Mutation tests cover this rule with the mutant
-    /// CollectorIgnoresLock.
+    /// Returns the operation with which the garbage collector reads a tree's root. The read waits at the owner if the key is
+    /// locked, because the transaction may have written pages that the root does not refer to yet. Mutation tests cover this rule
+    /// with the mutant CollectorIgnoresLock.
     /// </summary>
-    public virtual Operation CreateRootRead() => Operation.Get;
+    public virtual Operation CreateRootRead() => TransactionStep.WaitingPeek;
 
     /// <summary>
     /// Returns true if the garbage collector may delete unreachable pages, which requires that no backup is running in the shard.

@@ -24,6 +24,9 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// <summary>Gets or sets the time at which the request is sent to all members whose pages are missing.</summary>
     public long RetryAtMs { get; set; }
 
+    /// <summary>Gets the last <see cref="RangePage.GapNumber"/> that the reader had from each member at the start.</summary>
+    public ulong[] GapNumbers { get; init; } = [];
+
     /// <summary>Gets or sets the members that were chosen to receive the request.</summary>
     public MemberSet Selected { get; set; }
 

@@ -254,6 +254,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 Workspace.WantsHints = evaluations > MaxEvaluationsWithoutHints;
                 foreach (var phase in Evaluate(transaction.Keys))
                     yield return phase;
+                transaction.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
                 if (_mustRunAlone)
                     transaction.Abort(FailureResults.Cancelled);

@@ -20,6 +20,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     private const byte PreparedFlag = 4;
 
     private const int MinWriteBytes = 6;
+    private const int MinReadBytes = 3;
     private const int MaxKeyBytes = 128 << 10; // Higher than any configured limit.
 
     /// <summary>The value of a commit slot that is new or whose transaction attempt was aborted.</summary>
@@ -30,6 +31,12 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// not null, this record is only prepared, and its writes must not be applied.
     /// </summary>
     public (TransactionId Id, RecordVersion SlotVersion)? Leader { get; init; }
+
+    /// <summary>Gets the keys that a commit through the log has read but not written, with their read versions.</summary>
+    public IReadOnlyList<(Key Key, RecordVersion Version)> Reads { get; init; } = [];
+
+    /// <summary>Gets a value indicating whether a commit through the log leaves its locks to Finish operations.</summary>
+    public bool KeepsLocks { get; init; }
 
     /// <summary>Returns true if a commit slot's value is a commit record.</summary>
     public static bool IsCommit(byte[]? slotValue) => slotValue is [OnlyDeletes or WithValues, ..];
@@ -78,7 +85,11 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 var expiresAt = reader.ReadExpiry(out var leaseMs);
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
-            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes) { Leader = leader } : null;
+            var keepsLocks = !reader.AtEnd && reader.ReadFlags(1) != 0;
+            var reads = new (Key, RecordVersion)[reader.AtEnd ? 0 : reader.ReadCount(MinReadBytes)];
+            for (var i = 0; i < reads.Length; i++)
+                reads[i] = (reader.ReadKey(), reader.ReadVersion());
+            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes) { Leader = leader, Reads = reads, KeepsLocks = keepsLocks } : null;
         }
         catch (MalformedBytesException)
         {
@@ -110,6 +121,15 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             writer.WriteOptionalBytes(write.Value);
             writer.WriteByte((byte)write.ValueKind);
             writer.WriteExpiry(write.ExpiresAt, write.LeaseMs);
+        }
+        if (!KeepsLocks && Reads.Count == 0)
+            return writer.ToArray();
+        writer.WriteByte(KeepsLocks ? (byte)1 : (byte)0);
+        writer.WriteInt32(Reads.Count);
+        foreach (var (key, version) in Reads)
+        {
+            writer.WriteKey(key);
+            writer.WriteVersion(version);
         }
         return writer.ToArray();
     }

@@ -30,7 +30,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             { Outcome: ResultKind.Unknown } unknown => OperationResult.Unknown(
                 $"The commit was sent{DescribeCell(" to", unknown.Slot!.Key)}, but its outcome could not be read. Either all "
                     + "writes of the transaction are applied or none is. Read the keys before retrying."
-            ),
+            ) with { UnknownWrite = unknown.UnknownCommit },
             { Outcome: ResultKind.Refused, Proposal: not null } aborted => OperationResult.Refused(
                 RefusalCode.TimedOut,
                 $"The commit{DescribeCell(" in", aborted.Slot!.Key)} was aborted, because it waited too long for the commands "
@@ -80,6 +80,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         var writes = writers.ConvertAll(part => Propose(part, leader));
         if (transaction.Result is not null)
             yield break;
+        if (transaction.UsesLog && !TryProposeToLog(leader, writes))
+            yield break;
         if (followers.Count > 0)
         {
             var prepare = new Phase(writes[1..], transaction.RemainingUntilCommitMs) { IsUrgent = true };
@@ -111,6 +113,17 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         return (slot, operation);
     }
 
+    // Replaces the compare-and-set of the commit slot with a Commit operation, unless the read keys make it too large.
+    private bool TryProposeToLog(TransactionPart part, List<(Key, Operation)> writes)
+    {
+        var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen));
+        var commit = (part.Proposal! with { Reads = [.. reads], KeepsLocks = transaction.KeepsLocks }).Encode();
+        writes[0] = (part.Slot!.Key, TransactionStep.CreateCommit(part.Slot.Version, commit) with { FreesSpace = _freesSpace });
+        if (context.Limits.ValidateCommit(commit.Length) is not null)
+            transaction.StopSpeculating();
+        return !transaction.HasFailed;
+    }
+
     private void OnPrepared(List<TransactionPart> followers, OperationResult[] results)
     {
         foreach (var (part, result) in followers.Zip(results))
@@ -129,6 +142,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         yield return commit;
         if (commit.Results[0].Kind == ResultKind.Unknown)
         {
+            // Without replicated locks, a late commit could take effect after the connection's next command.
+            leader.UnknownCommit = transaction.UsesLog ? commit.Results[0].UnknownWrite : null;
             foreach (var phase in DetermineOutcome(leader, Math.Min(transaction.RemainingMs, maxMs)))
                 yield return phase;
         }
@@ -141,9 +156,15 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             transaction.OnSlotWritten(leader, commit.Results[0]);
             leader.Outcome = ResultKind.Done;
         }
+        else if (commit.Results[0].Outcome == Outcome.TooLarge)
+        {
+            transaction.StopSpeculating();
+        }
         else if (commit.IsDone)
         {
             transaction.OnAbortedByOwner();
+            if (transaction.UsesLog)
+                transaction.OnCommitRejected();
         }
     }
 
@@ -201,7 +222,10 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             // Keep the locks if the outcome is unknown, because the commit may still arrive. LockResolver removes them later.
             if (part.Lock is null || part.Outcome == ResultKind.Unknown)
                 continue;
-            var commit = part.Outcome == ResultKind.Done ? part.Proposal : null;
+            var isLogged = part.Outcome == ResultKind.Done && transaction.UsesLog;
+            if (isLogged && !transaction.KeepsLocks)
+                continue;
+            var commit = part.Outcome == ResultKind.Done && !isLogged ? part.Proposal : null;
             var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
             requests.AddRange(CommitRecord.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
         }

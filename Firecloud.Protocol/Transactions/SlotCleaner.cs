@@ -26,7 +26,7 @@ internal static class SlotCleaner
         yield return read;
         if (!read.IsDone || read.Results[0].Version != idleVersion)
             yield break;
-        if (CommitRecord.Decode(read.Results[0].Value) is { Leader: null } commit)
+        if (CommitRecord.Decode(read.Results[0].Value) is { Leader: null, Writes: [_, ..] } commit)
         {
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
             var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);

@@ -2,6 +2,9 @@
 // compare-and-set of its commit slot. It takes effect at the instant between the last read and the first check. See
 // docs/internals/transactions.md. Locking followed by validation is from Silo (Tu et al. 2013), and the lazy resolution of locks
 // is from Percolator (Peng and Dabek 2010).
+//
+// An owner that has a commit log responds to the reads speculatively, and validates them when it logs the commit. See
+// docs/internals/commit-log.md.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
@@ -32,12 +35,15 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private int _lockTimeoutMs = context.LockTimeoutMs;
     private int _lockExtensionMs;
     private bool _mayLockReads = true;
+    private bool _maySpeculate = true;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
     private TransactionKey? _blockedKey; // The key on which the last attempt conflicted with an older transaction.
 
     // The state of the current attempt.
     private readonly List<TransactionPart> _parts = new(1);
     private bool _hasGrown;
+    private bool _isChecked;
+    private OperationResult? _uncheckedResult;
     private long _evaluationStartMs;
     private Dictionary<Key, OperationResult>? _unavailable;
 
@@ -60,6 +66,18 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         get => _mayLockReads;
         init => _mayLockReads = value;
     }
+
+    /// <summary>
+    /// Gets a value indicating whether the evaluation must see a consistent state. Otherwise, the state may be validated only
+    /// afterwards, which saves a round trip.
+    /// </summary>
+    public bool NeedsSnapshot { get; init; }
+
+    /// <summary>Gets or sets a value indicating whether the locks must still be held when the result is available.</summary>
+    public bool KeepsLocks { get; set; }
+
+    /// <summary>Gets a value indicating whether the current attempt has its locks in the owner's memory.</summary>
+    internal bool UsesLog { get; private set; }
 
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
@@ -89,7 +107,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             );
 
     /// <summary>Ends the transaction with the given result and without any write. Call it only during the evaluation.</summary>
-    public void Abort(in OperationResult result) => Result = result;
+    /// <remarks>A result other than a refusal depends on the keys, so it takes effect only after they have been checked.</remarks>
+    public void Abort(in OperationResult result)
+    {
+        if (_isChecked || result.Kind == ResultKind.Refused)
+            Result = result;
+        else
+            _uncheckedResult = result;
+    }
 
     /// <summary>
     /// Adds a key to the current attempt, or upgrades a read-only key to a locked one. Call it only in the evaluation phase.
@@ -110,7 +135,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     /// <summary>
     /// Runs the transaction by yielding phases for the caller to execute. In the evaluation phase, the caller applies its
-    /// operations to a consistent snapshot. That phase is repeated if the commit fails.
+    /// operations to the keys. That phase is repeated if the commit fails.
     /// </summary>
     public IEnumerable<Phase> Run()
     {
@@ -190,6 +215,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private IEnumerable<Phase> RunAttempt()
     {
         _unavailable = null;
+        _uncheckedResult = null;
+        UsesLog = false;
         _isReadOnly = !_keys.Exists(key => key.MayWrite);
         _parts.Clear();
         foreach (var key in _keys)
@@ -209,7 +236,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             _evaluationStartMs = context.NowMs;
             if (!HasFailed)
                 yield return Phase.Evaluation;
-        } while (_hasGrown && TryContinue());
+        } while (_hasGrown && _uncheckedResult is null && TryContinue());
+        var commitValidates = _uncheckedResult is null && _keys.Exists(key => key.HasChanges);
+        if (!HasFailed && Result is null && !_isChecked && !commitValidates)
+        {
+            foreach (var phase in Check([.. _keys.Where(key => key.IsAcquired)]))
+                yield return phase;
+            Result ??= HasFailed ? null : _uncheckedResult;
+        }
         if (!HasFailed && Result is null)
         {
             foreach (var phase in Committer.Commit())
@@ -270,11 +304,21 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             yield return read;
             OnRead(unread, read);
         }
-        // A transaction on one key takes effect at its lock, and so needs no check.
-        if (HasFailed || all is [{ MayBeLocked: true }])
+        UsesLog = _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: true });
+        if (!HasFailed && UsesLog && (_parts.Count > 1 || _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: false })))
+            StopSpeculating();
+        _isChecked = !UsesLog || NeedsSnapshot;
+        // A transaction on one key takes effect at its replicated lock, and so needs no check.
+        if (HasFailed || !_isChecked || all is [{ MayBeLocked: true, Read.IsSpeculative: false }])
             yield break;
-        // Verify that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys
-        // are checked too, because an unconditional write can overwrite a lock.
+        foreach (var phase in Check(all))
+            yield return phase;
+    }
+
+    // Verifies that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys are
+    // checked too, because an unconditional write can overwrite a lock.
+    private IEnumerable<Phase> Check(TransactionKey[] all)
+    {
         if (all.Length == 0)
             yield break;
         var check = CreateCheck(all);
@@ -284,8 +328,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {
-        var peek = TransactionStep.CreatePeek(waitPriority);
-        var locks = _parts.ConvertAll(part => part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority));
+        var isSpeculative = _maySpeculate && _parts.Count == 1;
+        var peek = TransactionStep.CreatePeek(waitPriority, isSpeculative);
+        var locks = _parts.ConvertAll(part => part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority, isSpeculative));
         var requests = Array.ConvertAll(toRead, key =>
             (key.Key, key.NeedsLock ? locks[_parts.IndexOf(GetPart(key.Part))]! : peek)
         );
@@ -364,6 +409,22 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     {
         _parts.ForEach(part => part.ReusesSlot = false);
         _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);
+    }
+
+    // Handles a failed validation of a commit through the log. The next attempt locks all keys. If this one did, the owner has
+    // lost a lock, which cannot happen to a replicated one.
+    internal void OnCommitRejected()
+    {
+        if (_keys.TrueForAll(key => key.MayBeLocked))
+            StopSpeculating();
+        _keys.ForEach(key => key.IsContended = true);
+    }
+
+    // Fails the attempt, and makes the later ones use replicated locks.
+    internal void StopSpeculating()
+    {
+        HasFailed = true;
+        _maySpeculate = false;
     }
 
     // Extends the lock timeout of later attempts to cover the evaluation so far plus workMs of upcoming work. Fails the current

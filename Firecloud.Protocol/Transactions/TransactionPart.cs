@@ -32,6 +32,9 @@ internal sealed class TransactionPart(int id)
     /// <summary>Gets or sets the outcome of writing the proposed commit record.</summary>
     public ResultKind Outcome { get; set; } = ResultKind.Refused;
 
+    /// <summary>Gets or sets the commit request if it went to the commit log and its outcome is unknown, or null.</summary>
+    public UnknownWrite? UnknownCommit { get; set; }
+
     /// <summary>Returns the keys whose shards are the best locations for this part's commit slot.</summary>
     /// <param name="map">The cluster map if it has several cells, or null.</param>
     public Key[] GetSlotKeys(ClusterMap? map)

@@ -13,6 +13,7 @@ internal static class GatewayCodec
     private const byte HasExpired = 16;
 
     // The flags in a reply's outcome byte that mark its optional fields.
+    private const byte WasSpeculative = 16;
     private const byte HasClockUncertainty = 32;
     private const byte HasDelay = 64;
     private const byte HasReadVersion = 128;
@@ -22,11 +23,12 @@ internal static class GatewayCodec
     private const byte ReturnsExpiry = 2;
     private const byte ReturnsNew = 4; // Only in an update.
     private const byte IsBulk = 4; // Only in a put or delete.
+    private const byte IsSpeculative = 4; // Only in a Lock or Peek.
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
     private const byte RequiresString = 32;
     private const byte HasInitialExpiry = 64; // Only in an increment.
-    private const byte FreesSpace = 64; // Only in a put, an update or a compare-and-set of a version.
+    private const byte FreesSpace = 64; // Only in a put, an update, a compare-and-set of a version or a commit.
     private const byte IsForLostCell = 128;
 
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
@@ -212,6 +214,7 @@ internal static class GatewayCodec
                 | (operation.ReturnsExpiry ? ReturnsExpiry : 0)
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
                 | (operation.IsBulk ? IsBulk : 0)
+                | (operation.Step is { IsSpeculative: true } ? IsSpeculative : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
@@ -231,7 +234,7 @@ internal static class GatewayCodec
             case OperationKind.CompareAndSet:
                 writer.WriteOptionalBytes(operation.Expected);
                 break;
-            case OperationKind.CompareVersionAndSet:
+            case OperationKind.CompareVersionAndSet or OperationKind.Commit:
                 writer.WriteVersion(operation.ExpectedVersion);
                 break;
             case OperationKind.Increment:
@@ -319,9 +322,9 @@ internal static class GatewayCodec
         var kinds = reader.ReadByte();
         var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
         var valueKind = ValueKindBits.FromFlags(kinds);
-        if (kind is < OperationKind.Get or > OperationKind.Pull)
+        if (kind is < OperationKind.Get or > OperationKind.Commit)
             throw new MalformedBytesException(
-                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Pull}."
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Commit}."
             );
         var flags = reader.ReadByte();
         var value = reader.ReadOptionalBytes();
@@ -329,7 +332,7 @@ internal static class GatewayCodec
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
-            : kind >= OperationKind.Lock ? TransactionCodec.Read(ref reader, kind, value, out validationError)
+            : kind is >= OperationKind.Lock and <= OperationKind.Finish ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
             : ReadOperation(ref reader, kind, flags, value, out validationError);
         if (valueKind != ValueKind.String)
         {
@@ -358,14 +361,14 @@ internal static class GatewayCodec
             Kind = kind,
             ReturnsOld = (flags & ReturnsOld) != 0 && kind is OperationKind.Put or OperationKind.Delete,
             IsBulk = (flags & IsBulk) != 0 && kind is OperationKind.Put or OperationKind.Delete,
-            FreesSpace = (flags & FreesSpace) != 0 && kind is OperationKind.Put or OperationKind.CompareVersionAndSet,
+            FreesSpace = (flags & FreesSpace) != 0 && kind is OperationKind.Put or OperationKind.CompareVersionAndSet or OperationKind.Commit,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,
             IsLease = (flags & IsLease) != 0 && hasExpiry,
             ExpiresAt = hasExpiry ? reader.ReadSigned() : 0,
             Expected = kind == OperationKind.CompareAndSet ? reader.ReadOptionalBytes() : null,
-            ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : RecordVersion.None,
+            ExpectedVersion = kind is OperationKind.CompareVersionAndSet or OperationKind.Commit ? ReadExpectedVersion(ref reader) : RecordVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
         validationError =
@@ -392,6 +395,7 @@ internal static class GatewayCodec
         var optional =
             (reply.AssignedVersion.IsNone ? 0 : HasReadVersion)
             | (reply.DelayMs == 0 ? 0 : HasDelay)
+            | (reply.IsSpeculative ? WasSpeculative : 0)
             | (reply.ClockUncertaintyMs == 0 ? 0 : HasClockUncertainty);
         writer.WriteByte((byte)((byte)reply.Outcome | optional));
         if (!reply.AssignedVersion.IsNone)
@@ -418,18 +422,18 @@ internal static class GatewayCodec
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
-    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs) ReadOutcome(
+    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs, bool IsSpeculative) ReadOutcome(
         ref ByteReader reader
     )
     {
         var bits = reader.ReadByte();
-        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay | HasClockUncertainty));
+        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay | HasClockUncertainty | WasSpeculative));
         if (outcome is < Outcome.Applied or > Outcome.NeedsTree)
             throw new MalformedBytesException($"A reply has the unknown outcome {(byte)outcome}.");
         var readVersion = (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None;
         var delayMs = (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0;
         var uncertaintyMs = (bits & HasClockUncertainty) != 0 ? reader.ReadSigned() : 0;
-        return (outcome, readVersion, delayMs, uncertaintyMs);
+        return (outcome, readVersion, delayMs, uncertaintyMs, (bits & WasSpeculative) != 0);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
@@ -441,7 +445,7 @@ internal static class GatewayCodec
         var ballot = reader.ReadBallot();
         var chosen = reader.ReadVersion();
         var isDone = status == ReplyStatus.Done;
-        var (outcome, readVersion, delayMs, uncertaintyMs) = isDone ? ReadOutcome(ref reader) : default;
+        var (outcome, readVersion, delayMs, uncertaintyMs, isSpeculative) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
         var leaseMs = 0L;
         return new Reply
@@ -461,6 +465,7 @@ internal static class GatewayCodec
                 : "",
             Outcome = outcome,
             DelayMs = delayMs,
+            IsSpeculative = isSpeculative,
             ClockUncertaintyMs = uncertaintyMs,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,

@@ -258,6 +258,7 @@ internal static class RangeCodec
         if (page.LastSkipped is { } key)
             writer.WriteKey(key);
         page.Totals.Write(writer);
+        writer.WriteVarint(page.GapNumber);
     }
 
     public static RangePage ReadPage(ref ByteReader reader)
@@ -280,6 +281,7 @@ internal static class RangeCodec
             SkippedRecords = reader.ReadInt32(),
             LastSkipped = (flags & HasLastSkipped) != 0 ? reader.ReadKey() : null,
             Totals = KeyTotals.Read(ref reader),
+            GapNumber = reader.ReadVarint(),
         };
     }
 

@@ -64,6 +64,7 @@ internal static class ReplicaCodec
         writer.WriteVarint(response.Epoch);
         writer.WriteFixed64(response.Boot);
         Write(writer, response.CrashVector);
+        writer.WriteVarint(response.GapNumber);
         writer.WriteInt32(response.Items.Count);
         foreach (var item in response.Items)
             Write(writer, item);
@@ -75,10 +76,11 @@ internal static class ReplicaCodec
         var epoch = reader.ReadEpoch();
         var boot = reader.ReadFixed64();
         var crashVector = ReadCrashVector(ref reader);
+        var gapNumber = reader.ReadVarint();
         var items = new ReplicaResponseItem[reader.ReadCount(2)];
         for (var i = 0; i < items.Length; i++)
             items[i] = ReadResponseItem(ref reader);
-        return new ReplicaResponse(from, epoch, boot, crashVector, items);
+        return new ReplicaResponse(from, epoch, boot, crashVector, items) { GapNumber = gapNumber };
     }
 
     /// <summary>
@@ -216,7 +218,7 @@ internal static class ReplicaCodec
 
     private static ReplicaResponseItem ReadResponseItem(ref ByteReader reader)
     {
-        var status = (ReplicaStatus)reader.ReadEnum((byte)ReplicaStatus.TooOld);
+        var status = (ReplicaStatus)reader.ReadEnum((byte)ReplicaStatus.Marked);
         var callId = reader.ReadVarint();
         return status switch
         {

@@ -70,7 +70,8 @@ internal sealed class ContendedKeys(int maxEntries)
         foreach (var (state, history) in GetHistories(owner).ToArray())
         {
             history.IsHandedOver = true;
-            owner.Rewrite(state, state.Latest!);
+            if (!state.IsCommitting) // The commit's own write follows.
+                history.Owner.Rewrite(state, state.Latest!);
         }
     }
 
@@ -89,7 +90,7 @@ internal sealed class ContendedKeys(int maxEntries)
     }
 
     private IEnumerable<KeyValuePair<KeyState, History>> GetHistories(ShardOwner owner) =>
-        _histories.Where(each => each.Value.Owner == owner && each.Key.Latest is not null);
+        _histories.Where(each => each.Value.Owner.Governing == owner && each.Key.Latest is not null);
 
     private static bool IsContended(KeyState state, Record previous, Record record, Request? request)
     {

@@ -61,7 +61,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
         for (var i = 0; i < state.DeferredReplies.Count; i++)
         {
             var deferred = state.DeferredReplies[i];
-            var ready = deferred.IsConfirmed && context.Rules.Reads.IsChosen(deferred.Record, state.ChosenUpTo);
+            var ready = deferred.IsConfirmed && context.Rules.Reads.IsChosen(deferred.Record, state.DecidedUpTo);
             var pending = deferred.PendingOperation;
             if (!ready)
                 state.DeferredReplies[remaining++] = deferred;

@@ -24,15 +24,16 @@ internal sealed class HandOverTable(ProposerContext context)
     /// <summary>Gets a value indicating whether no hand-over is waiting for writes, here or at another member.</summary>
     public bool IsSettled => _byShard.Values.All(handOver => handOver.IsSettled);
 
-    public bool Contains(int shard) => _byShard.Count > 0 && _byShard.ContainsKey(shard);
+    public bool Contains(int shard) => _byShard.Count > 0 && _byShard.ContainsKey(GetGoverning(shard));
 
     /// <summary>Holds a request until the hand-over of its shard has ended.</summary>
-    public void Hold(int shard, Request request, IRequestOrigin origin) => _byShard[shard].Held.Add(new(request, origin));
+    public void Hold(int shard, Request request, IRequestOrigin origin) => _byShard[GetGoverning(shard)].Held.Add(new(request, origin));
 
     /// <summary>Claims a shard that this coordinator does not own.</summary>
     /// <returns>False if no responding member holds the shard, so that the coordinator may take it immediately.</returns>
     public bool TryClaim(ShardOwner owner)
     {
+        owner = owner.Governing;
         var ballot = owner.HighestSeen;
         var isHeld = ballot.Epoch == context.Configuration.Epoch && !ballot.IsNone && ballot != owner.ReleasedBallot;
         if (!isHeld || context.Limits.HandOverTimeoutMs == 0 || !OtherRespondingMembers.Contains(ballot.Node))
@@ -44,6 +45,8 @@ internal sealed class HandOverTable(ProposerContext context)
     /// <summary>Claims a shard from all members for the next epoch, which ends every ballot.</summary>
     public void ClaimForNextEpoch(ShardOwner owner)
     {
+        if (owner != owner.Governing)
+            return;
         var claim = new Ballot(context.Configuration.Epoch + 1, 1, context.Self, context.Boot);
         SendClaims(owner, OtherRespondingMembers, claim);
         Release(owner, claimants: [], claim);
@@ -55,6 +58,7 @@ internal sealed class HandOverTable(ProposerContext context)
     /// <param name="successor">The ballot of the next owner, or the empty ballot if it is unknown.</param>
     public void Release(ShardOwner owner, MemberSet claimants, Ballot successor)
     {
+        owner = owner.Governing;
         var handOver = GetOrAdd(owner);
         if (!handOver.IsReleasing)
             context.ContendedKeys.SaveForHandOver(owner);
@@ -132,7 +136,10 @@ internal sealed class HandOverTable(ProposerContext context)
         return true;
     }
 
-    private bool IsWriting(ShardOwner owner) => owner.HasUndecidedWrites || context.ContendedKeys.IsSaving(owner);
+    // With a commit log, all shards are handed over together.
+    private int GetGoverning(int shard) => context.Log is null ? shard : LogSlots.Shard;
+
+    private bool IsWriting(ShardOwner owner) => (context.Log?.HasUndecidedWrites ?? owner.HasUndecidedWrites) || context.ContendedKeys.IsSaving(owner);
 
     private HandOver GetOrAdd(ShardOwner owner)
     {

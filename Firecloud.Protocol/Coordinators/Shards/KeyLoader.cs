@@ -13,6 +13,17 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     public void Start(KeyState state, Request? initiator = null) =>
         state.PendingPrepare = context.Calls.StartPrepare(owner, state.Key, initiator);
 
+    /// <summary>Loads a key of a shard that is not open yet, and applies the newest given write unless the key has it.</summary>
+    public KeyState Replay(Key key, Record logged)
+    {
+        var state = keys.GetOrAdd(key);
+        if (state.Logged is null || state.Logged.Version < logged.Version)
+            state.Logged = logged;
+        if (state.PendingPrepare is null)
+            Start(state);
+        return state;
+    }
+
     /// <summary>Queues a request until the record of its key is known.</summary>
     public void Wait(KeyState state, PendingOperation pendingOperation)
     {
@@ -49,7 +60,12 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         if (!rules.KeyCache.IsPrepareObsolete(state.Latest))
         {
             var isDecided = call.IsAcceptedByQuorum(votes, newest.Version, rules);
-            Load(state, newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)), isDecided);
+            var logged = state.Logged;
+            state.Logged = null;
+            if (logged is not null && newest.Modified < logged.Version)
+                Load(state, logged, isDecided: false);
+            else
+                Load(state, newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)), isDecided);
         }
         owner.OnLoaded(state, call.Initiator);
     }

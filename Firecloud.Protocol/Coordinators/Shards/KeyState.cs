@@ -1,6 +1,16 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>A transaction lock that no replica stores.</summary>
+/// <param name="Lock">The lock.</param>
+/// <param name="Request">The Lock request, which receives the deduplication entry of the transaction's write.</param>
+internal sealed record MemoryLock(TransactionLock Lock, Request Request)
+{
+    /// <summary>Gets the throttling delay of a commit that has kept the lock. It applies to the Finish.</summary>
+    public int DelayMs { get; init; }
+}
 
 /// <summary>The cached record and the in-flight work that a shard owner tracks for one key under its current ballot.</summary>
 /// <param name="key">The key that this state belongs to.</param>
@@ -61,6 +71,27 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// </summary>
     public long LockedSinceMs { get; set; }
 
+    /// <summary>Gets or sets the transaction lock that exists only in this cache, or null. An eviction drops it.</summary>
+    public MemoryLock? MemoryLock { get; set; }
+
+    /// <summary>Gets the key's transaction lock of either kind, or null.</summary>
+    public TransactionLock? Lock => MemoryLock?.Lock ?? Latest!.Lock;
+
+    /// <summary>Gets or sets a value indicating whether a commit that writes the key is being logged.</summary>
+    public bool IsCommitting { get; set; }
+
+    /// <summary>Gets or sets the number of commits that have read the key and are being logged.</summary>
+    public int CommittingReaders { get; set; }
+
+    /// <summary>
+    /// Gets or sets the key's latest record in the commit log, until a quorum has accepted it. While the key is being loaded, this
+    /// is the record to replay.
+    /// </summary>
+    public Record? Logged { get; set; }
+
+    /// <summary>Gets the latest version that can no longer be lost, because it is chosen or logged.</summary>
+    public RecordVersion DecidedUpTo => Logged is null ? ChosenUpTo : RecordVersion.Max(ChosenUpTo, Logged.Version);
+
     /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
     public SmallList<AcceptCall> InFlight;
 
@@ -94,9 +125,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// </summary>
     public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
 
-    /// <summary>Gets a value indicating whether a Prepare call, a request or a reply is pending for the key.</summary>
+    /// <summary>Gets a value indicating whether a Prepare call, a request, a commit or a reply is pending for the key.</summary>
     public bool HasWaitingRequests =>
-        PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0 || LockQueue is not null;
+        PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0 || LockQueue is not null || IsCommitting || CommittingReaders > 0;
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };

@@ -13,7 +13,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Attempt = request.Attempt,
             Status = status,
             Shard = owner.Shard,
-            Ballot = owner.HighestSeen,
+            Ballot = owner.GetBallotFor(status),
             Chosen = owner.NewestChosen,
             VotesReachable =
                 status == ReplyStatus.DiskFull ? context.Reachability.VotesWithDiskSpace : context.Reachability.Votes,
@@ -132,7 +132,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     private static RecordVersion GetDeletionVersion(Record record) =>
         record.Modified.IsNone ? record.DedupWatermark : record.Modified;
 
-    private Reply WithReadVersion(Request request, Record record, RecordVersion readVersion, long wallMs) =>
+    /// <summary>Creates the reply for a Lock or Peek.</summary>
+    public Reply WithReadVersion(Request request, Record record, RecordVersion readVersion, long wallMs) =>
         FromCurrentRecord(request, record, Outcome.Applied) with
         {
             AssignedVersion = readVersion,

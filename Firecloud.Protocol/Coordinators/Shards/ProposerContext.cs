@@ -126,6 +126,9 @@ internal sealed class ProposerContext
 
     public ContendedKeys ContendedKeys { get; }
 
+    /// <summary>Gets or sets the commit log, or null if the cell has none.</summary>
+    public CommitLog? Log { get; set; }
+
     public TransactionCounters TransactionCounters { get; }
 
     /// <summary>

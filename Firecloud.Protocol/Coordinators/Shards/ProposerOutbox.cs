@@ -8,7 +8,11 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// </summary>
 internal sealed class ProposerOutbox(int members, int maxBatches)
 {
+    private const int MaxDeferralMs = 10;
+
     private readonly HashSet<ShardOwner> _toAnnounce = [];
+    private int _deferredCount;
+    private long _deferredUntilMs;
 
     /// <summary>
     /// Gets the window that limits the number of write batches in flight. Reads use a separate window in
@@ -30,6 +34,17 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     public List<PendingPull> Pulls { get; } = [];
 
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
+
+    /// <summary>Lets the last operations in <see cref="ToAll"/> wait briefly for the next batch, and share its sync.</summary>
+    public void Defer(int count, long nowMs)
+    {
+        if (_deferredCount == 0)
+            _deferredUntilMs = nowMs + MaxDeferralMs;
+        _deferredCount += count;
+    }
+
+    /// <summary>Ends the wait of the deferred operations.</summary>
+    public void EndDeferral() => _deferredCount = 0;
 
     /// <summary>Schedules an announcement of the shard's ballot and latest chosen version.</summary>
     public void Announce(ShardOwner owner) => _toAnnounce.Add(owner);
@@ -58,6 +73,9 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     {
         if (!Window.Poll(nowMs) || ToAll.Count == 0)
             return [];
+        if (ToAll.Count == _deferredCount && nowMs < _deferredUntilMs)
+            return [];
+        EndDeferral();
         // Track the batch by its first operation that expects a response. Purge operations have call ID 0 and receive no
         // response.
         var firstCallIndex = ToAll.FindIndex(i => i.CallId != 0);

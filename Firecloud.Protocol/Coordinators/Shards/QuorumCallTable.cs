@@ -43,6 +43,9 @@ internal sealed class QuorumCallTable(
 
     public int Count => _calls.Count;
 
+    /// <summary>Gets the ID of the latest call. Later calls have higher IDs.</summary>
+    public ulong LastId => _lastId;
+
     /// <summary>Gets the approximate memory usage of all calls, in bytes.</summary>
     public long Bytes { get; private set; }
 

@@ -18,6 +18,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly ReorderedAttempts _reorderedAttempts = new();
     private readonly ShardBallot _ballot = new(context, shard);
     private readonly LeaseStarts _leaseStarts = new(context);
+    private readonly List<PendingOperation> _waitingForOpen = [];
     private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
 
     // The request that asks a quorum to confirm this node's ballot. It is set only if the node retook the shard to serve reads.
@@ -42,6 +43,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     public bool IsOwner => _ballot.IsOwner;
 
+    /// <summary>Gets a value indicating whether this node owns the shard and has replayed the commit log for it.</summary>
+    public bool IsOpen { get; private set; }
+
+    /// <summary>Gets the shard whose ballot determines the owner of this one. That is the commit log's, if there is a log.</summary>
+    public ShardOwner Governing => context.Log?.Owner ?? this;
+
     /// <summary>Gets a value indicating whether the requests that the takeover interrupted may still be retried.</summary>
     public bool ExpectsRetries => !_ballot.AllowsBlindWrites;
 
@@ -61,7 +68,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// Gets a value indicating whether this node serves reads as the shard owner. While the node is reacquiring a shard, reads go
     /// to a quorum instead, so that they do not wait for the replicas to sync the new ballot to disk.
     /// </summary>
-    public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
+    public bool ServesGets => IsOpen && _reclaimCall is not { IsDone: false };
 
     /// <summary>Gets the latest version of the shard that is known to be chosen.</summary>
     public RecordVersion NewestChosen { get; private set; }
@@ -80,7 +87,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     public KeyLoader Loader => field ??= new KeyLoader(context, this, _keys, _leaseStarts);
 
-    private TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
+    public TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
 
     /// <summary>
     /// Executes a request if this node has a ballot under which the request cannot be applied twice. Otherwise, rejects the
@@ -100,7 +107,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         }
         ObserveBallot(minBallot);
-        if (!IsOwner && context.Reachability.ShouldRedirect(HighestSeen, request))
+        if (!IsOwner && context.Reachability.ShouldRedirect(Governing.HighestSeen, request))
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
             return;
@@ -119,7 +126,38 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.BallotMismatch));
             return;
         }
-        Execute(new PendingOperation(request, origin, isFirstAttempt));
+        if (IsOpen)
+            Execute(new PendingOperation(request, origin, isFirstAttempt));
+        else
+            _waitingForOpen.Add(new PendingOperation(request, origin, isFirstAttempt));
+    }
+
+    /// <summary>Starts to execute requests under the current ballot.</summary>
+    public void Open()
+    {
+        IsOpen = true;
+        foreach (var pending in _waitingForOpen)
+        {
+            if (context.Calls.IsFull)
+                context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, ReplyStatus.Busy));
+            else
+                Execute(pending);
+        }
+        _waitingForOpen.Clear();
+    }
+
+    /// <summary>Returns the ballot to report for a request that was not executed. A redirect follows that ballot.</summary>
+    public Ballot GetBallotFor(ReplyStatus status) => status == ReplyStatus.Redirect ? Governing.HighestSeen : HighestSeen;
+
+    /// <summary>Returns the state of a key if its record is cached, and otherwise null.</summary>
+    public KeyState? FindLoaded(Key key) => _keys.Find(key) is { Latest: not null, PendingPrepare: null } state ? state : null;
+
+    /// <summary>Starts to load a key that is not cached.</summary>
+    public KeyState Load(Key key)
+    {
+        var state = _keys.GetOrAdd(key);
+        Loader.Start(state);
+        return state;
     }
 
     /// <summary>
@@ -137,10 +175,16 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void StepDown() => StepDown(ReplyStatus.Redirect);
 
-    private void StepDown(ReplyStatus unsentStatus)
+    /// <inheritdoc cref="StepDown()"/>
+    /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
+    public void StepDown(ReplyStatus unsentStatus)
     {
         if (!_ballot.TryRelease())
             return;
+        IsOpen = false;
+        foreach (var pending in _waitingForOpen)
+            context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, unsentStatus));
+        _waitingForOpen.Clear();
         DeferredReplies.Clear();
         context.DistributedLocks.OnStepDown(this, context.NowMs);
         context.Calls.RemoveAll(this);
@@ -148,6 +192,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Replies.Abandon(state, unsentStatus);
         _keys.Clear();
         _reorderedAttempts.Clear();
+        context.Log?.OnStepDown(this, unsentStatus);
     }
 
     /// <summary>
@@ -192,6 +237,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var version = call.Record.Version;
         UpdateNewestChosen(version);
         state.ChosenUpTo = RecordVersion.Max(state.ChosenUpTo, version);
+        if (state.Logged?.Version <= version)
+            state.Logged = null;
         var decided = 0;
         while (decided < state.InFlight.Count && state.InFlight[decided].Record.Version <= version)
         {
@@ -222,6 +269,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // would do so again. If the key is no longer cached here, that replica will request a rewrite during anti-entropy.
         if (call.IsDone)
             context.Calls.Remove(call);
+        if (call.State.IsCommitting)
+            return; // The commit's record has its version already, and a rewrite would supersede it.
         // Rewriting a superseded record would undo the writes that followed it.
         if (_keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version)
             Rewrite(call.State, call.Record);
@@ -232,6 +281,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public KeyState? Refresh(Key key)
     {
         BecomeOwner();
+        if (!IsOpen)
+            return null;
         var state = _keys.GetOrAdd(key);
         if (!state.IsIdle)
             return null;
@@ -251,8 +302,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public KeyState? Expire(Key key)
     {
         BecomeOwner();
+        if (!IsOpen)
+            return null;
         var state = _keys.GetOrAdd(key);
-        if (state.PendingPrepare is not null || state.InFlight.Count > 0)
+        if (state.PendingPrepare is not null || state.InFlight.Count > 0 || state.IsCommitting || state.CommittingReaders > 0)
             return null; // The replica will report the key again.
         state.NeedsExpiryCheck = true;
         if (state.Latest is null)
@@ -271,7 +324,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var isCurrentBallot = IsOwner && call.Record.Version.Ballot == Ballot;
         var isNewest = isCurrentBallot && _keys.Contains(call.State) && call.State.Latest == call.Record;
-        if (isNewest && call.State.IsIdle)
+        if (isNewest && call.State is { IsIdle: true, MemoryLock: null })
             _keys.Remove(call.State);
         return isNewest;
     }
@@ -288,6 +341,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         _consecutiveReads = 0;
         _reclaimCall = null;
         _leaseStarts.OnBallotAcquired();
+        IsOpen = context.Log is null;
+        context.Log?.OnBallotAcquired(this);
     }
 
     /// <summary>
@@ -304,7 +359,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
         ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
-        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(HighestSeen);
+        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(Governing.HighestSeen);
         _consecutiveReads = countsTowardsReclaim ? _consecutiveReads + 1 : 0;
         if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;
@@ -356,10 +411,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Transactions.Finish(state, pendingOperation, confirmed);
         else if (operation.IsRestore)
             Loader.Restore(state, pendingOperation, confirmed);
+        else if (operation.Step is { IsSpeculative: true } && context.Log is { AcceptsCommits: true })
+            Transactions.ReadSpeculatively(state, pendingOperation);
         else if (TryReplyToRetry(state, pendingOperation, confirmed))
             return;
-        else if (state.Latest!.Lock is not null && Transactions.TryBlock(state, pendingOperation))
+        else if (Transactions.TryBlock(state, pendingOperation))
             return;
+        else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt && context.Log is { } log)
+            log.Add(new LoggedCommit(context, this, state, pendingOperation));
         else if (operation.IsRead)
             DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
         else if (operation.Kind == OperationKind.Lock)
@@ -411,7 +470,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var latest = state.Latest!;
         // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
         // replaced with a tombstone below.
-        var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
+        var effective = IsExpired(state)
             ? context.Rules.Expiration.AsExpired(latest)
             : latest;
         var decision = Decide(request.Operation, effective) with
@@ -446,11 +505,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public Record ExpireIfDue(KeyState state)
     {
         var latest = state.Latest!;
-        if (!context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)))
+        if (!IsExpired(state))
             return latest;
         Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         return state.Latest!;
     }
+
+    public bool IsExpired(KeyState state) => context.Rules.Expiration.IsExpired(state.Latest!, GetExpiryClockMs(state));
 
     // Checks a value or a lock that a replica reported as due. Only the owner's clocks decide whether it is due.
     private void CheckReportedExpiry(KeyState state)
@@ -458,7 +519,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.NeedsExpiryCheck = false;
         var rules = context.Rules;
         var latest = state.Latest!;
-        if (latest.Lock is { } held)
+        if (state.Lock is { } held)
             context.LockWaits.ReportIfOverdue(state, held, principalTag: 0, context.NowMs);
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
@@ -505,16 +566,33 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
-        context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
-        state.Latest = record;
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
+        StartAccept(state, record, pendingOperation, decision).DelayMs = delayMs;
+    }
+
+    /// <summary>Starts the write of a record that is chosen in the commit log, and that requests may therefore read now.</summary>
+    /// <param name="state">The state of the key.</param>
+    /// <param name="record">The record.</param>
+    /// <param name="request">The request that has the record's last deduplication entry.</param>
+    public void AcceptLogged(KeyState state, Record record, Request request)
+    {
+        context.ContendedKeys.OnWrite(this, state, record, request, context.NowMs);
+        StartAccept(state, record, null, default);
+        state.Logged = record;
+        DeferredReplies.SendReady(state);
+    }
+
+    private AcceptCall StartAccept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
+    {
+        context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
+        state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
         var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
         state.InFlight.Add(call);
         state.LastAccept = call;
-        call.DelayMs = delayMs;
+        return call;
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>

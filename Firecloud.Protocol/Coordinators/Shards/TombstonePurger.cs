@@ -37,7 +37,7 @@ internal sealed class TombstonePurger(ProposerContext context)
         Measure(call);
         _pending.Enqueue((call, context.NowMs + _delayMs));
         _bytes += call.Record.SizeInBytes;
-        while (_pending.Count > 0 && MustPurgeImmediately())
+        while (_pending.TryPeek(out var oldest) && MustPurgeImmediately() && !MayBeLogged(oldest.Call))
             PurgeOldest();
     }
 
@@ -51,9 +51,12 @@ internal sealed class TombstonePurger(ProposerContext context)
             _lastOutageMs = context.NowMs;
         if (!context.Reachability.AreAllReachable)
             return;
-        while (_pending.TryPeek(out var oldest) && oldest.DueMs <= context.NowMs)
+        while (_pending.TryPeek(out var oldest) && oldest.DueMs <= context.NowMs && !MayBeLogged(oldest.Call))
             PurgeOldest();
     }
+
+    // Without the tombstone, a replay of the commit log would restore an earlier write to the key.
+    private bool MayBeLogged(AcceptCall tombstone) => context.Log?.HasWritesBefore(tombstone) == true;
 
     private bool MustPurgeImmediately() => _delayMs == 0 || _pending.Count > _maxCount || _bytes > _maxBytes;
 

@@ -30,12 +30,32 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
     }
 
+    /// <summary>Executes a Lock or Peek without a quorum. The lock exists only in the cache.</summary>
+    public void ReadSpeculatively(KeyState state, PendingOperation pending)
+    {
+        var requested = pending.Request.Operation.Step!.Lock;
+        var own = IsRetryOfMemoryLock(state, pending.Request.Operation) ? state.Lock : null;
+        if (own is null && TryBlock(state, pending))
+            return;
+        var latest = own is null ? owner.ExpireIfDue(state) : state.Latest!;
+        var version = own?.Version ?? owner.NextVersion();
+        if (requested is not null && own is null)
+        {
+            state.MemoryLock = new MemoryLock(requested with { Version = version }, pending.Request);
+            state.LockedSinceMs = context.NowMs;
+            state.AccessCount = 2; // An eviction would abort the transaction.
+        }
+        var reply = owner.Replies.WithReadVersion(pending.Request, latest, version, context.LatestWallMs);
+        owner.DeferredReplies.Add(state, pending, reply with { IsSpeculative = true }, confirmed: true);
+    }
+
     /// <summary>
     /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
     /// </summary>
     public void Check(KeyState state, PendingOperation pending, bool confirmed)
     {
-        var passes = context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
+        // A commit that is being logged may already be visible in a shard that has a new owner.
+        var passes = !state.IsCommitting && context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
         if (!passes)
             context.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(
@@ -62,6 +82,14 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
                     ReplyConflict(other);
                 return isSameAttempt;
             });
+        if (state.MemoryLock is { } inMemory && inMemory.Lock.Id == operation.Step!.Id)
+        {
+            state.MemoryLock = null;
+            var reply = owner.Replies.WithoutValue(pending.Request, owner.NewestChosen);
+            context.Outbox.Reply(pending.Origin, reply with { DelayMs = inMemory.DelayMs });
+            Resume(state);
+            return;
+        }
         if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
         {
             // The attempt's lock is already gone. Reply only after the latest record is known to be chosen, because the client
@@ -79,50 +107,43 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         owner.Accept(state, latest.Unlock(owner.NextVersion(), operation), pending, Unchanged);
         if (operation.Step.Writes)
             state.KnownSinceMs = context.NowMs;
+        Resume(state);
+    }
+
+    /// <summary>Executes the requests that no longer have to wait for a key.</summary>
+    public void Resume(KeyState state)
+    {
         if (state.LockQueue is { } queue)
             Resume(queue);
     }
 
-    /// <summary>Queues, rejects or completes a request if another transaction has locked its key.</summary>
+    /// <summary>Queues, rejects or completes a request if another transaction has locked its key or is committing.</summary>
     /// <returns>False if the request may execute now.</returns>
     public bool TryBlock(KeyState state, PendingOperation pending)
     {
-        if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
+        if (WaitsForCommit(state, pending.Request.Operation))
+            return Enqueue(state, pending);
+        if (FindBlockingLock(state, pending.Request.Operation) is not { } held)
             return false;
-        var held = state.Latest!.Lock!;
         var isOverdue = context.NowMs - state.LockedSinceMs >= held.TimeoutMs;
         if (isOverdue && TryRejectAsUnavailable(pending, held, includesSource: false))
         {
             context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
             return true;
         }
-        if (TryRejectAsConflict(pending, held))
-            return true;
-        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
-        {
-            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
-            // not reported, or any client could abort transactions by filling the lock wait table.
-            if (state.LockQueue is null)
-                context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
-            Reply(pending, ReplyStatus.Busy);
-            return true;
-        }
-        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = GetResolveAtMs(state, held) };
-        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
-        context.TransactionCounters.LockWaits++;
-        Reply(pending, ReplyStatus.Waiting);
-        return true;
+        return TryRejectAsConflict(pending, held) || Enqueue(state, pending);
     }
 
     /// <summary>Reports an overdue lock, and refuses the requests that have waited too long.</summary>
     public void OnTick(LockQueue queue, long nowMs)
     {
-        if (queue.State.Latest!.Lock is not { } held)
+        var held = queue.State.Lock;
+        if (held is null && queue.State is { IsCommitting: false, CommittingReaders: 0 })
         {
             Resume(queue);
             return;
         }
-        if (nowMs >= queue.ResolveAtMs)
+        if (held is not null && nowMs >= queue.ResolveAtMs)
         {
             context.LockWaits.ReportOverdue(queue, held, nowMs);
             queue.ResolveAtMs = nowMs + held.TimeoutMs;
@@ -131,7 +152,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         {
             if (nowMs - arrivedMs < TransactionLock.MaxWaitMs)
                 return false;
-            if (!TryRejectAsUnavailable(pending, held, includesSource: true))
+            if (held is null || !TryRejectAsUnavailable(pending, held, includesSource: true))
                 Reply(pending, ReplyStatus.Busy);
             return true;
         });
@@ -140,6 +161,38 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// <summary>Rejects all requests that are waiting for a key's lock, because this node no longer owns the shard.</summary>
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
+
+    private static bool IsRetryOfMemoryLock(KeyState state, Operation operation) =>
+        operation.Step is { IsSpeculative: true, Lock: { } requested } && state.MemoryLock?.Lock.Id == requested.Id;
+
+    // A commit waits for no key, so waiting for a commit cannot deadlock. Reading an expired value would write its tombstone.
+    private bool WaitsForCommit(KeyState state, Operation operation) =>
+        state.IsCommitting || (state.CommittingReaders > 0 && (!operation.IsRead || owner.IsExpired(state)));
+
+    // The holder of a lock in memory has not committed, or else the key has its write. A get therefore need not wait.
+    private TransactionLock? FindBlockingLock(KeyState state, Operation operation)
+    {
+        if (state.MemoryLock is { } inMemory)
+            return operation.IsGet && !owner.IsExpired(state) ? null : inMemory.Lock;
+        return context.Rules.Transactions.IsBlocked(state.Latest!, operation) ? state.Latest!.Lock : null;
+    }
+
+    private bool Enqueue(KeyState state, PendingOperation pending)
+    {
+        var held = state.Lock;
+        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
+        {
+            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
+            // not reported, or any client could abort transactions by filling the lock wait table.
+            if (state.LockQueue is null && held is not null)
+                context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
+            return Reply(pending, ReplyStatus.Busy);
+        }
+        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = held is null ? 0 : GetResolveAtMs(state, held) };
+        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
+        context.TransactionCounters.LockWaits++;
+        return Reply(pending, ReplyStatus.Waiting);
+    }
 
     // Returns the time at which to report a lock as overdue. A long timeout is measured from the start of the lock, because
     // the waiting requests time out first and a new wait queue would restart the timer.
@@ -153,15 +206,20 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var state = queue.State;
         context.LockWaits.Take(queue, (pending, _) =>
         {
+            var operation = pending.Request.Operation;
+            if (WaitsForCommit(state, operation))
+                return false;
             // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
             if (state.Latest!.Lock is { } held)
                 return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
-            if (context.Calls.IsFull || !context.LockWaits.TryResume(pending.Request.Operation, state.Latest))
+            if (FindBlockingLock(state, operation) is { } inMemory && !IsRetryOfMemoryLock(state, operation))
+                return TryRejectAsConflict(pending, inMemory);
+            if (context.Calls.IsFull || !context.LockWaits.TryResume(operation, state.Latest))
                 return Reply(pending, ReplyStatus.Busy);
             owner.ExecuteCached(state, pending);
             return true;
         });
-        queue.ResolveAtMs = context.NowMs + (state.Latest!.Lock?.TimeoutMs ?? 0);
+        queue.ResolveAtMs = context.NowMs + (state.Lock?.TimeoutMs ?? 0);
     }
 
     // A conflict only makes the transaction start again, so the reply needs no confirmation by a quorum.

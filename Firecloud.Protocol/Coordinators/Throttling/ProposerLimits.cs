@@ -61,6 +61,9 @@ internal sealed record ProposerLimits(
     /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
     public int MaxDedupEntries { get; init; }
 
+    /// <summary>Gets the number of slots in the commit log, which all members must agree on. With 0, there is no log.</summary>
+    public int LogSlots { get; init; }
+
     /// <summary>Gets the maximum duration of a shard's hand-over, in milliseconds. With 0, a takeover never waits.</summary>
     public int HandOverTimeoutMs { get; init; }
 

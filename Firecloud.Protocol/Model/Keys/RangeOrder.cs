@@ -20,5 +20,19 @@ internal readonly record struct RangeOrder(bool IsReverse, bool IsByLeaf, int Sh
     /// <summary>Returns the part of an interval that follows a key in this order, or null if that part is empty.</summary>
     public KeyInterval? After(KeyInterval interval, Key key) => interval.After(GetPosition(key), IsReverse);
 
+    /// <summary>Merges additional items into a sequence that is in this order. They replace the items with the same keys.</summary>
+    public IEnumerable<(Key Key, T Value)> Overlay<T>(IEnumerable<(Key Key, T Value)> items, IEnumerable<(Key Key, T Value)> additions)
+    {
+        var pending = new Queue<(Key Key, T Value)>(additions.DistinctBy(item => item.Key).OrderBy(item => item.Key, Comparer<Key>.Create(Compare)));
+        foreach (var item in items)
+        {
+            while (pending.TryPeek(out var next) && Compare(next.Key, item.Key) < 0)
+                yield return pending.Dequeue();
+            yield return pending.TryPeek(out var same) && same.Key == item.Key ? pending.Dequeue() : item;
+        }
+        foreach (var rest in pending)
+            yield return rest;
+    }
+
     private byte[] GetPosition(Key key) => IsByLeaf ? LeafOrder.GetPosition(key, Shards) : key.Bytes;
 }

@@ -41,6 +41,9 @@ internal enum OperationKind : byte
 
     /// <summary>Reads a key's record from the source cell of a shard move. See <see cref="Operation.Pull"/>.</summary>
     Pull = 12,
+
+    /// <summary>Commits a transaction through the commit log. See <see cref="TransactionStep.CreateCommit"/>.</summary>
+    Commit = 13,
 }
 
 /// <summary>
@@ -317,6 +320,9 @@ internal record Operation
                 return record.ValueKind == ValueKind.String && ValuesEqual(record.Value, Expected)
                     ? ReplaceValue()
                     : Decision.NoChange(Outcome.NotMatched);
+            case OperationKind.Commit:
+                // Only a first attempt can commit, through the log. A retry stores its failure, which stops that attempt.
+                return Decision.NoChange(Outcome.NotMatched);
             case OperationKind.CompareVersionAndSet:
                 return record.VisibleVersion == ExpectedVersion ? ReplaceValue() : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:

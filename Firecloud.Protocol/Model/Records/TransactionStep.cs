@@ -26,6 +26,12 @@ internal sealed record TransactionStep
     /// </summary>
     public long WaitPriority { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether an owner that has a commit log may execute a Lock or Peek without a quorum. A Check or a
+    /// Commit must then validate the result.
+    /// </summary>
+    public bool IsSpeculative { get; init; }
+
     /// <summary>Gets the transaction attempt whose lock a Finish operation removes.</summary>
     public TransactionId Id { get; init; }
 
@@ -38,29 +44,38 @@ internal sealed record TransactionStep
     /// <summary>
     /// Creates an operation that locks a key for a transaction and reads it. <see cref="CreatePeek"/> describes the result.
     /// </summary>
-    public static Operation CreateLock(TransactionLock transactionLock, long waitPriority) =>
+    public static Operation CreateLock(TransactionLock transactionLock, long waitPriority, bool isSpeculative = false) =>
         new()
         {
             Kind = OperationKind.Lock,
             ReturnsExpiry = true,
-            Step = new TransactionStep { Lock = transactionLock, WaitPriority = waitPriority },
+            Step = new TransactionStep { Lock = transactionLock, WaitPriority = waitPriority, IsSpeculative = isSpeculative },
         };
 
     /// <summary>
     /// Creates an operation that reads a key at its owner. The result's <see cref="OperationResult.Chosen"/> is the read version,
     /// which every later write exceeds, and its <see cref="OperationResult.OwnerWallMs"/> is the owner's wall-clock time.
     /// </summary>
-    public static Operation CreatePeek(long waitPriority) =>
+    public static Operation CreatePeek(long waitPriority, bool isSpeculative = false) =>
         new()
         {
             Kind = OperationKind.Peek,
             ReturnsExpiry = true,
-            Step = new TransactionStep { WaitPriority = waitPriority },
+            Step = new TransactionStep { WaitPriority = waitPriority, IsSpeculative = isSpeculative },
         };
 
     /// <summary>Creates an operation whose condition holds if the key has not been written since a read version.</summary>
     public static Operation CreateCheck(RecordVersion readVersion) =>
         new() { Kind = OperationKind.Check, ExpectedVersion = readVersion };
+
+    /// <summary>
+    /// Creates the operation on a commit slot that validates an attempt's speculative reads, and logs its writes. The outcome is
+    /// NotMatched if the validation fails, and TooLarge if the writes do not fit into a log slot.
+    /// </summary>
+    /// <param name="slotVersion">The version that the commit slot must have.</param>
+    /// <param name="commit">The encoded commit record.</param>
+    public static Operation CreateCommit(RecordVersion slotVersion, byte[] commit) =>
+        new() { Kind = OperationKind.Commit, ExpectedVersion = slotVersion, Value = commit };
 
     /// <summary>
     /// Creates an operation that removes a transaction attempt's lock, if the key still has it, and applies the write.

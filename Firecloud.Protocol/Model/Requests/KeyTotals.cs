@@ -3,7 +3,7 @@ namespace Firecloud.Protocol.Model;
 /// <summary>Summary statistics for the user keys in one replica, excluding reserved keys and tombstones.</summary>
 /// <param name="Keys">The number of keys that have a value.</param>
 /// <param name="Expiring">The number of keys whose value has an expiration time.</param>
-/// <param name="Locked">The number of keys that a transaction has locked, with or without a value.</param>
+/// <param name="Locked">The number of keys that a transaction has locked or marked, with or without a value.</param>
 /// <param name="Digest">
 /// The combined digests of the records that have a value. Replicas with the same values have the same digest.
 /// </param>

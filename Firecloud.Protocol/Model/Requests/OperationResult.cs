@@ -123,6 +123,9 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// </summary>
     internal bool IsThrottled { get; init; }
 
+    /// <summary>Gets a value indicating whether the owner has executed a Lock or Peek without a quorum.</summary>
+    internal bool IsSpeculative { get; init; }
+
     /// <summary>
     /// Gets an upper bound for the version at which an absent key was last deleted. Set only for a Lock or Peek operation.
     /// </summary>

@@ -46,9 +46,10 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
+        : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
         : !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
-        || operation.Kind == OperationKind.Pull
+        || operation.Kind is OperationKind.Pull or OperationKind.Commit
         || (TransactionKeys.IsBackupList(key) && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })
             ? ValidateCommit(operation.Value?.Length ?? 0)
         : ReservedKeys.Error;

@@ -101,6 +101,15 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets a value indicating whether the cluster may ever have had another cell. If not, no shard has moved.</summary>
     public bool HasOtherCells => Cell != 0 || Map.Cells.Count > 1 || IsSuspended;
 
+    /// <summary>Gets a value indicating whether the cell has a commit log, which ends when the first shard moves.</summary>
+    public bool HasCommitLog => Cell == 0 && Map.Shards.All(shard => shard is { Cell: 0, Epoch: 0 });
+
+    /// <summary>
+    /// Gets a value indicating whether new commits may use the log. Adding a cell ends that, so that the log is empty before a
+    /// shard moves.
+    /// </summary>
+    public bool LogsCommits => Cell == 0 && Map.Cells.Count == 1;
+
     /// <summary>
     /// Creates the initial placement for a cell that starts with empty stores. Cell 0 does not use this placement.
     /// </summary>
@@ -151,7 +160,7 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// which each of the cell's shards last moved.
     /// </summary>
     public bool HasSameRoles(Placement other) =>
-        (Status, AwaitsRestore) == (other.Status, other.AwaitsRestore)
+        (Status, AwaitsRestore, LogsCommits) == (other.Status, other.AwaitsRestore, other.LogsCommits)
         && Enumerable
             .Range(0, Map.Shards.Count)
             .All(shard =>

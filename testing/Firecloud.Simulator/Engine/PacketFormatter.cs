@@ -49,6 +49,7 @@ internal static class PacketFormatter
             OperationKind.Update => $"{o.Update!.Change} {FormatValue(o.Value)} if {o.Update.If}",
             OperationKind.Lock => $"lock for {o.Step!.Lock!.Id}",
             OperationKind.Peek => "peek",
+            OperationKind.Commit => "commit",
             OperationKind.Check => $"check {o.ExpectedVersion}",
             OperationKind.Finish => $"finish {o.Step!.Id}{(o.Step.Writes ? $" with {FormatValue(o.Value)}" : "")}",
             _ => $"add {o.Delta}",

@@ -29,7 +29,7 @@ internal sealed class PageInvariants(Simulation simulation)
     /// </summary>
     public void OnPhaseCompleted(Phase phase, long startEvent)
     {
-        foreach (var ((key, _), result) in phase.Requests.Zip(phase.Results))
+        foreach (var ((key, _), result) in phase.Requests.Zip(phase.Results).Where(pair => !pair.Second.IsSpeculative))
         {
             foreach (var page in GetReachable(key, result))
             {

@@ -98,11 +98,14 @@ internal sealed class WrittenRecord(KeyHistory key, Record record)
 
     public bool IsChosen { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether a chosen record of the commit log contains this record.</summary>
+    public bool IsLogged { get; set; }
+
     /// <summary>
     /// Gets a value indicating whether this record is chosen, or was superseded by a chosen record of the same key and ballot.
     /// </summary>
     public bool IsDecided =>
-        IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
+        IsChosen || IsLogged || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
 
     public List<MemberResponse> GetAcks(uint epoch)
     {

@@ -50,11 +50,11 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
             {
                 Finished = finished,
                 MayStop = false,
-                // Drop replies only for transaction steps, commit slots and B-tree pages. Any other write would have to be fenced
-                // afterwards, which needs an UnknownWrite that a simulated loss does not create.
+                // Drop replies only for transaction steps, commit slots and B-tree pages. Any other write, or a Commit, would
+                // have to be fenced afterwards, which needs an UnknownWrite that a simulated loss does not create.
                 MayLoseReply = request =>
                     request.Operation.Step is not null
-                    || TransactionKeys.IsSlot(request.Key.Span)
+                    || (TransactionKeys.IsSlot(request.Key.Span) && request.Operation.Kind != OperationKind.Commit)
                     || PageKeys.Contains(request.Key.Span),
             }
         );

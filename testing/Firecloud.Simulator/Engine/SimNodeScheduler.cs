@@ -35,6 +35,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
                 || proposer.Replies.Count > 0
                 || !Coordinator.Proposer.Context.HandOvers.IsIdle
+                || Coordinator.Proposer.Context.Log is { IsIdle: false }
                 || !Coordinator.Proposer.Refreshes.IsIdle
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
                 || node.Links is { HasOutput: true }
@@ -135,6 +136,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             || Coordinator.Proposer.PendingPurgeCount > 0
             || !Coordinator.Proposer.Context.HandOvers.IsIdle
             || !Coordinator.Proposer.Context.LockWaits.IsIdle
+            || Coordinator.Proposer.Context.Log is { IsIdle: false }
             || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)
             || node.IsBusy;
         if (!busy && !_mayAnnounce)

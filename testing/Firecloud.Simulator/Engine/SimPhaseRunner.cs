@@ -73,7 +73,7 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             if (random.Chance(StallsPerStop * stopRate))
                 delayMs = NextStallMs();
             // A request with an unknown outcome can take effect before or after its sender continues.
-            var isCommitOrFence = request.Operation.Kind == OperationKind.CompareVersionAndSet;
+            var isCommitOrFence = request.Operation.Kind is OperationKind.CompareVersionAndSet or OperationKind.Commit;
             var lossRate = isCommitOrFence ? UnknownCommitsPerStop * stopRate : stopRate;
             if (!request.Operation.IsRead && MayLoseReply(request) && random.Chance(lossRate))
             {

@@ -19,6 +19,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     private readonly List<List<ClientOperation>> _earlierReads = [];
     private List<ClientOperation> _reads = [];
     private List<ClientOperation> _writes = [];
+    private bool _areReadsChecked;
     private long _returnedAt = Checked.Operation.Never;
 
     /// <summary>Gets the result that the caller has received, or null if it has received none.</summary>
@@ -28,7 +29,10 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     public bool HasWrites { get; private set; }
 
     /// <summary>Gets the reads of the latest evaluation, and its writes unless they certainly had no effect.</summary>
-    public IEnumerable<ClientOperation> Steps => Result is { Kind: ResultKind.Refused } ? _reads : _reads.Concat(_writes);
+    public IEnumerable<ClientOperation> Steps => Result is { Kind: ResultKind.Refused } ? CheckedReads : _reads.Concat(_writes);
+
+    // Speculative reads need to be consistent only if the attempt commits.
+    private List<ClientOperation> CheckedReads => _areReadsChecked ? _reads : [];
 
     /// <summary>
     /// Runs the transaction and yields its request phases. As in the client library, the result is reported before the locks are
@@ -56,7 +60,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     public IEnumerable<Checked.HistoryTransaction> ToHistory()
     {
         var isDone = Result is { Kind: ResultKind.Done };
-        foreach (var reads in isDone || _reads.Count == 0 ? _earlierReads : _earlierReads.Append(_reads))
+        foreach (var reads in isDone || CheckedReads.Count == 0 ? _earlierReads : _earlierReads.Append(_reads))
             yield return new([.. reads.Select(SimHistory.ToHistory)], Checked.Outcome.Done, _calledAt, reads[0].ReturnedAt);
         var outcome = isDone ? Checked.Outcome.Done : Checked.Outcome.Unknown;
         yield return new([.. Steps.Select(SimHistory.ToHistory)], outcome, _calledAt, _returnedAt);
@@ -77,8 +81,9 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
 
     private void Evaluate()
     {
-        if (_reads.Count > 0)
+        if (CheckedReads.Count > 0)
             _earlierReads.Add(_reads);
+        _areReadsChecked = transaction.NeedsSnapshot || !transaction.UsesLog;
         (_reads, _writes, HasWrites) = ([], [], false);
         var now = simulation.Workload.NextTimestamp();
         foreach (var (key, operation) in transaction.Keys.Zip(operations))
@@ -98,7 +103,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
             new(-1, endpoint, key.Key, operation)
             {
                 CalledAt = _calledAt,
-                ReturnedAt = now,
+                ReturnedAt = _areReadsChecked ? now : Checked.Operation.Never,
                 Result = result,
             };
     }

@@ -53,14 +53,15 @@ internal sealed partial class Simulation
     /// <param name="seed">The seed that determines all random choices of the run.</param>
     /// <param name="swarm">The swarm (family of run configurations) to use, or null to select it from the seed.</param>
     /// <param name="rules">The protocol rules to use, or null for the unmodified protocol.</param>
-    public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null)
-        : this(seed, new SimRandom(seed), null, swarm ?? Swarms.ForSeed(seed), rules) { }
+    /// <param name="hasCommitLog">Whether the cluster has a commit log, or null to select that from the seed.</param>
+    public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null, bool? hasCommitLog = null)
+        : this(seed, new SimRandom(seed), null, swarm ?? Swarms.ForSeed(seed), rules, hasCommitLog) { }
 
     /// <summary>Creates a simulation run with an explicit configuration.</summary>
     public Simulation(ulong seed, SimOptions options, Rules? rules = null)
-        : this(seed, new SimRandom(seed), options, Swarms.Broad, rules) { }
+        : this(seed, new SimRandom(seed), options, Swarms.Broad, rules, null) { }
 
-    private Simulation(ulong seed, SimRandom random, SimOptions? options, Swarm swarm, Rules? rules)
+    private Simulation(ulong seed, SimRandom random, SimOptions? options, Swarm swarm, Rules? rules, bool? hasCommitLog)
     {
         Seed = seed;
         (Random, Swarm) = (random, swarm);
@@ -77,6 +78,8 @@ internal sealed partial class Simulation
                     .WithReclaims(seed),
                 seed
             );
+        if (hasCommitLog is { } hasLog)
+            Options = Options with { Proposer = Options.Proposer with { LogSlots = hasLog ? Math.Max(1, Options.Proposer.LogSlots) : 0 } };
         Rules = rules ?? Rules.Protocol;
         Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);

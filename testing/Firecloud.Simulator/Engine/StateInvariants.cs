@@ -11,6 +11,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Engine;
 
@@ -214,7 +215,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                 );
             shard.Written.Add(record.Version, written = new WrittenRecord(key, record));
         }
-        else if (written.Record != record)
+        else if (written.Record != record && !(written.IsLogged && written.IsSameAs(record)))
         {
             ReportViolation(
                 StateInvariant.OneRecordPerVersion,
@@ -346,6 +347,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             return;
         written.IsChosen = true;
         written.Key.AddChosen(written.Record);
+        foreach (var (key, record) in LogSlots.Contains(written.Key.Key) ? LogCodec.Decode(written.Record.Value) : [])
+        {
+            var shard = Shard(key.Shard(_shards.Length));
+            shard.Written.TryAdd(record.Version, new WrittenRecord(shard.GetOrAddKey(key), record));
+            shard.Written[record.Version].IsLogged = true;
+        }
         foreach (var dedupEntry in written.Record.RecentRequests)
         {
             // Exempt fences from this check. A fence reuses the request ID of the write that it cancels, and is stored as a

@@ -170,7 +170,10 @@ internal sealed class TransactionWorkload(Simulation simulation)
             [.. keys.Select((key, i) => new TransactionKey(key, mayWrite: !operations[i].IsGet))],
             timeoutMs,
             context.CreatePriority((endpoint as SimNode)?.WallMs ?? simulation.WallMs)
-        );
+        )
+        {
+            NeedsSnapshot = _transactions.Count % 3 == 0,
+        };
         var transaction = new SimTransaction(simulation, endpoint.Id, machine, operations);
         _transactions.Add(transaction);
         simulation.Log?.Add($"{simulation.NowMs, 7} {transaction} starts");

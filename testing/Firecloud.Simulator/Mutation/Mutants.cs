@@ -127,6 +127,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. SingleCell,
         .. TransactionMutants.All,
         .. PatchedMutants.Transactions,
+        .. CommitLogMutants.All,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
         .. PatchedMutants.Pages,
@@ -165,6 +166,12 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// <summary>Gets the name of the test that detects this mutant if the simulator cannot.</summary>
     public string? UnitTest { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the runs have a commit log, or null if only some do. Opening a shard confirms its ballot,
+    /// which hides many faults that occur without a log.
+    /// </summary>
+    public bool? HasCommitLog { get; init; } = false;
+
     public bool IsPatched => Patches.Count > 0;
 
     /// <summary>Gets the names of the scripted schedules that detect this mutant.</summary>
@@ -177,11 +184,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     public SimResult RunFocused(ulong seed) => Run(seed, PreferredSwarm);
 
     /// <summary>Gets the unmodified protocol, in which no rule is disabled.</summary>
-    public static Mutant None { get; } = new("none", () => Rules.Protocol);
+    public static Mutant None { get; } = new("none", () => Rules.Protocol) { HasCommitLog = null };
 
     /// <summary>Runs one simulation of this mutant with the given seed.</summary>
     public SimResult Run(ulong seed, Swarm? swarm = null, List<string>? log = null) =>
-        WithPatches(() => new Simulation(seed, swarm, CreateRules()) { Log = log }.Run());
+        WithPatches(() => new Simulation(seed, swarm, CreateRules(), HasCommitLog) { Log = log }.Run());
 
     public SimResult RunScript(string script) => WithPatches(() => Scripts.Run(script, CreateRules()));
 

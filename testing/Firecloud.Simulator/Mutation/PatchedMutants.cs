@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.Mutation;
 /// <summary>The faulty protocol variants that patch the source code, because no virtual rule exists to override.</summary>
 internal static class PatchedMutants
 {
-    private const string BeforeCheck = "[||]if (all.Length == 0) yield break; var check";
+    private const string BeforeCheck = "[||]foreach (var phase in Check(all))";
 
     public static IReadOnlyList<Mutant> SingleCell { get; } =
     [
@@ -259,7 +259,7 @@ all = [];
             "ExpireLocked",
             "A locked value expires.",
             TransactionSwarms.Expiring,
-            new Patch("([|latest.Lock|] is { } held) context.LockWaits.ReportIfOverdue", "null")
+            new Patch("([|state.Lock|] is { } held) context.LockWaits.ReportIfOverdue", "null")
         ),
         Create(
             "UnfencedResolve",
@@ -286,7 +286,7 @@ all = [];
             "EarlySlotDeletion",
             "A slot is deleted before the writes of its commit are applied.",
             TransactionSwarms.SlotReuse,
-            new Patch("[|CommitRecord.Decode(read.Results[0].Value)|] is { Leader: null }", "null")
+            new Patch("[|CommitRecord.Decode(read.Results[0].Value)|] is { Leader: null,", "null")
         ),
     ];
 
@@ -563,7 +563,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
         },
     ];
 
-    private static Mutant Create(string name, string description, Swarm swarm, params Patch[] patches) =>
+    public static Mutant Create(string name, string description, Swarm swarm, params Patch[] patches) =>
         new(name, () => Rules.Protocol)
         {
             Description = description,

@@ -1,0 +1,125 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>One slot of the commit log, for the duration of one log ballot.</summary>
+/// <param name="log">The log.</param>
+/// <param name="state">The state of the slot's key, which is being loaded. It is never evicted.</param>
+internal sealed class LogSlot(CommitLog log, KeyState state)
+{
+    private readonly Queue<LoggedWrite> _unstored = new(); // The writes that may still need the log.
+    private AcceptCall? _call; // The write of the slot, until it is chosen.
+    private bool _hasWrites;
+
+    public bool IsLoaded { get; private set; }
+
+    /// <summary>
+    /// Gets a value indicating whether the slot has a value. It must have one before it receives a commit, so a new owner that
+    /// finds none has no commit to supersede.
+    /// </summary>
+    public bool Exists => state.Latest!.Value is not null;
+
+    /// <summary>Gets the commits that wait until the slot is chosen.</summary>
+    public List<LoggedCommit> Commits { get; private set; } = [];
+
+    /// <summary>Gets a value indicating whether the slot may be overwritten, because a quorum has all of its writes.</summary>
+    public bool IsFree => IsLoaded && _call is null && _unstored.Count == 0;
+
+    /// <summary>Gets a value indicating whether the slot is chosen and empty.</summary>
+    public bool IsClear => IsFree && !_hasWrites;
+
+    /// <summary>
+    /// Gets the ID of the oldest call whose writes a new owner could find in the slot. It is 0 for the writes of an earlier
+    /// owner, and <see cref="ulong.MaxValue"/> if there are none.
+    /// </summary>
+    public ulong OldestCallId { get; private set; }
+
+    /// <summary>Gets the monotonic time at which the slot was last chosen, in milliseconds.</summary>
+    public long ChosenMs { get; private set; }
+
+    /// <summary>Returns true if a write of the slot that started before the given call is not chosen yet.</summary>
+    public bool IsWritingSince(QuorumCall before) => _call?.Id < before.Id;
+
+    /// <summary>Follows the progress of the slot's calls.</summary>
+    /// <returns>True if <see cref="Commits"/> have just been chosen.</returns>
+    public bool Advance(long nowMs)
+    {
+        if (!IsLoaded && state.Latest is not null)
+            OnLoaded();
+        while (_unstored.TryPeek(out var write) && write.CheckStored())
+            _unstored.Dequeue();
+        if (_call is null || state.ChosenUpTo < _call.Record.Version)
+            return false;
+        if (!_hasWrites || Commits.Count > 0)
+            OldestCallId = _hasWrites ? _call.Id : ulong.MaxValue;
+        _call = null;
+        ChosenMs = nowMs;
+        return Commits.Count > 0;
+    }
+
+    /// <summary>Replaces the contents of a free slot.</summary>
+    public void Write(List<LoggedCommit> commits)
+    {
+        Commits = commits;
+        foreach (var write in commits.SelectMany(commit => commit.Writes))
+            _unstored.Enqueue(write);
+        _hasWrites = _unstored.Count > 0;
+        var value = LogCodec.Encode([.. _unstored.Select(write => (write.Key, write.Record))]);
+        log.Owner.Accept(state, new Record { Version = log.Owner.NextVersion(), Value = value }, null, default);
+        _call = state.LastAccept!;
+        OldestCallId = Math.Min(OldestCallId, _call.Id);
+    }
+
+    /// <summary>Replays the writes to a shard that has a new ballot.</summary>
+    public void Replay(ShardOwner owner)
+    {
+        foreach (var write in _unstored)
+        {
+            if (write.Owner == owner)
+                write.Track(owner.Loader.Replay(write.Key, write.Record));
+        }
+    }
+
+    // Even a chosen slot is rewritten, because a replica outside the quorum may have accepted a later commit of an earlier owner.
+    private void OnLoaded()
+    {
+        IsLoaded = true;
+        if (Exists && state.InFlight.Count == 0)
+            log.Owner.Rewrite(state, state.Latest!);
+        _call = state.InFlight.Count > 0 ? state.LastAccept : null;
+        foreach (var (key, record) in LogCodec.Decode(state.Latest!.Value))
+            _unstored.Enqueue(new LoggedWrite(log.GetOwner(key), key, record));
+        _hasWrites = _unstored.Count > 0;
+        OldestCallId = _hasWrites || _call is not null ? 0 : ulong.MaxValue;
+    }
+}
+
+/// <summary>A write in a log slot.</summary>
+/// <param name="Owner">The state of the key's shard.</param>
+/// <param name="Key">The key.</param>
+/// <param name="Record">The key's new record.</param>
+internal sealed record LoggedWrite(ShardOwner Owner, Key Key, Record Record)
+{
+    private KeyState? _state;
+    private Ballot _ballot;
+    private RecordVersion? _awaited;
+
+    /// <summary>Starts to wait for a key to which the write has been applied or is being replayed.</summary>
+    public void Track(KeyState state)
+    {
+        _state = state;
+        _ballot = Owner.Ballot;
+        _awaited = null;
+    }
+
+    /// <summary>Returns true if the write or a later one is chosen. Takes the shard again if it has been lost.</summary>
+    public bool CheckStored()
+    {
+        Owner.BecomeOwner();
+        if (_state is null || Owner.Ballot != _ballot || _state.PendingPrepare is not null)
+            return false;
+        _awaited ??= _state.Latest?.Version ?? RecordVersion.None; // A key is evicted only after its writes are chosen.
+        return _state.ChosenUpTo >= _awaited;
+    }
+}

@@ -1,0 +1,150 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>A Commit request on its way through the commit log. It holds its keys from the validation until it is chosen.</summary>
+/// <param name="context">The state that all shard owners share.</param>
+/// <param name="slotOwner">The state of the commit slot's shard.</param>
+/// <param name="slot">The state of the client's commit slot.</param>
+/// <param name="pending">The first attempt of the request.</param>
+internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner, KeyState slot, PendingOperation pending)
+{
+    private readonly Record _slotRecord = slot.Latest!;
+    private readonly CommitRecord? _commit = CommitRecord.Decode(pending.Request.Operation.Value);
+    private readonly List<HeldKey> _held = [];
+    private RecordVersion _slotVersion;
+    private int _delayMs;
+
+    /// <summary>Gets the writes, including that of the commit slot. They exist after a successful validation.</summary>
+    public List<LoggedWrite> Writes { get; } = [];
+
+    /// <summary>Gets an upper bound on the encoded size of <see cref="Writes"/>, in bytes.</summary>
+    public long SizeInBytes { get; private set; }
+
+    /// <summary>Holds the keys and creates the writes if no key has changed. Otherwise, responds that nothing was written.</summary>
+    public bool TryValidate(CommitLog log)
+    {
+        var isValid = log.AcceptsCommits && _commit is { Leader: null } && TryHoldSlot() && TryHoldKeys(log, _commit);
+        var maxBytes = new SizeLimits(0, context.Limits.MaxValueBytes).MaxCommitBytes;
+        if (isValid && SizeInBytes <= maxBytes)
+            return true;
+        Release(removesLocks: false);
+        context.TransactionCounters.Conflicts++;
+        var outcome = isValid ? Outcome.TooLarge : Outcome.NotMatched;
+        context.Outbox.Reply(pending.Origin, slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen, outcome));
+        return false;
+    }
+
+    /// <summary>Starts the writes of the keys. A shard that has been lost meanwhile replays its writes instead.</summary>
+    public void Apply()
+    {
+        foreach (var (_, state, write, request) in _held)
+        {
+            if (write is null || state.Latest is null)
+                continue;
+            if (state != slot)
+                _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
+            write.Owner.AcceptLogged(state, write.Record, request!);
+            write.Track(state);
+        }
+    }
+
+    /// <summary>Responds, and resumes the requests that wait for the keys.</summary>
+    public void Complete()
+    {
+        context.TransactionCounters.Commits++;
+        var reply = slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen);
+        var delayMs = _commit!.KeepsLocks ? 0 : _delayMs;
+        context.Outbox.Reply(pending.Origin, reply with { VisibleVersion = _slotVersion, DelayMs = delayMs });
+        Release(removesLocks: !_commit.KeepsLocks);
+    }
+
+    /// <summary>Responds that this node has lost the log.</summary>
+    public void Abandon(ReplyStatus status) => context.Outbox.Reply(pending.Origin, slotOwner.Replies.NotExecuted(pending.Request, status));
+
+    // Any write since the request arrived fails it, because a retry may have stored its failure.
+    private bool TryHoldSlot()
+    {
+        var request = pending.Request;
+        if (slot.Latest != _slotRecord || slot.IsCommitting || slot.CommittingReaders > 0)
+            return false;
+        if (_slotRecord.Value is null || _slotRecord.VisibleVersion != request.Operation.ExpectedVersion)
+            return false;
+        _slotVersion = slotOwner.NextVersion();
+        Hold(slotOwner, slot, _slotVersion, request, Decision.Write(new CommitRecord(_commit!.Attempt, []).Encode(), 0, false));
+        return true;
+    }
+
+    private bool TryHoldKeys(CommitLog log, CommitRecord commit)
+    {
+        foreach (var write in commit.Writes)
+        {
+            var owner = log.GetOwner(write.Key);
+            if (FindUnchanged(owner, write.Key, write.Version) is not { } state || !HasLock(state, write.Version))
+                return false;
+            var decision = Decision.Write(write.Value, write.ExpiresAt, false) with { ValueKind = write.ValueKind, LeaseMs = write.LeaseMs };
+            Hold(owner, state, write.Version, state.MemoryLock!.Request, decision);
+        }
+        foreach (var (key, version) in commit.Reads)
+        {
+            var owner = log.GetOwner(key);
+            if (FindUnchanged(owner, key, version) is not { } state)
+                return false;
+            // Overlapping readers must not starve a writer that waits for the key.
+            if (state is not { Lock: null, LockQueue: null } && !HasLock(state, version))
+                return false;
+            state.CommittingReaders++;
+            _held.Add(new HeldKey(owner, state, null, null));
+        }
+        return true;
+    }
+
+    private KeyState? FindUnchanged(ShardOwner owner, Key key, RecordVersion readVersion) =>
+        owner.IsOpen && owner.FindLoaded(key) is { IsCommitting: false } state && context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)
+            ? state
+            : null;
+
+    private bool HasLock(KeyState state, RecordVersion version) => IsLockedByThis(state) && state.MemoryLock!.Lock.Version == version;
+
+    private bool IsLockedByThis(KeyState state) =>
+        state.MemoryLock?.Lock.Id == new TransactionId(TransactionKeys.GetSlotName(slot.Key), _commit!.Attempt);
+
+    private void Hold(ShardOwner owner, KeyState state, RecordVersion version, Request request, in Decision decision)
+    {
+        var write = new LoggedWrite(owner, state.Key, state.Latest!.Apply(version, request.Id, decision));
+        state.IsCommitting = true;
+        Writes.Add(write);
+        _held.Add(new HeldKey(owner, state, write, request));
+        SizeInBytes += write.Key.Length + write.Record.SizeInBytes;
+    }
+
+    private void Release(bool removesLocks)
+    {
+        foreach (var (_, state, write, _) in _held)
+        {
+            if (write is null)
+                state.CommittingReaders--;
+            else
+                state.IsCommitting = false;
+            if (IsLockedByThis(state))
+                state.MemoryLock = removesLocks ? null : state.MemoryLock! with { DelayMs = _delayMs };
+        }
+        foreach (var held in _held)
+            held.Owner.Transactions.Resume(held.State);
+    }
+
+    // The throttles treat the write like that of a Finish operation.
+    private int Throttle(KeyState state, Record record)
+    {
+        if (record is { Value: not null, ExpiresAt: 0, ValueKind: ValueKind.String })
+            return 0;
+        var write = new TransactionWrite(state.Key, record.Version, record.Value, record.ValueKind, record.ExpiresAt, record.LeaseMs);
+        var finish = pending.Request with { Key = state.Key, Operation = TransactionStep.CreateFinish(default, write) };
+        return context.Throttle(finish, state.Latest, record);
+    }
+
+    // The write and the request are null for a key that is only read.
+    private readonly record struct HeldKey(ShardOwner Owner, KeyState State, LoggedWrite? Write, Request? Request);
+}
