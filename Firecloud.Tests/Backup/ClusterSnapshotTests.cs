@@ -3,6 +3,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -21,6 +22,25 @@ public sealed class ClusterSnapshotTests
     [Fact]
     public void Snapshot_omits_a_prepared_write_if_another_attempt_has_committed() =>
         AssertSaved(committedAttempt: 8, expected: 1);
+
+    [Fact]
+    public void Snapshot_replays_the_commit_log()
+    {
+        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
+        StoreFixture.Put(store, new Key("b"), StoreFixture.Value(1, "1"));
+        StoreFixture.Put(store, new Key("c"), StoreFixture.Value(1, "1"));
+        StoreFixture.Put(store, new Key("d"), StoreFixture.Value(5, "5"));
+        Log(0, 3, ("a", "3"), ("c", null), ("d", "3"), ("e", "3"));
+        Log(1, 2, ("a", "2"), ("b", "2"));
+
+        Assert.Equal("3253"u8.ToArray(), Save(store, msPerRound: 0)!);
+
+        void Log(int slot, ulong sequence, params (string Key, string? Value)[] writes)
+        {
+            var value = LogCodec.Encode([.. writes.Select(write => (new Key(write.Key), StoreFixture.Value(sequence, write.Value)))]);
+            StoreFixture.Put(store, LogSlots.Keys[slot], new Record { Version = Make.Version(1, 9), Value = value });
+        }
+    }
 
     [Fact]
     public void Snapshot_fails_if_a_replica_pause_times_out()
@@ -76,7 +96,7 @@ public sealed class ClusterSnapshotTests
         };
         Put(key, [1], held);
         Put(TransactionKeys.ForSlot(1), prepared.Encode(), null);
-        Put(TransactionKeys.ForSlot(2), new CommitRecord(committedAttempt, [], null).Encode());
+        Put(TransactionKeys.ForSlot(2), new CommitRecord(committedAttempt, []).Encode(), null);
         Assert.Equal(expected, Assert.Single(Save(store, msPerRound: 0)!));
 
         void Put(Key target, byte[] value, TransactionLock? holder) =>

@@ -100,7 +100,7 @@ public sealed class IngestTests
         var target = Sealed.ToRecord(1, MoveEpoch).Configuration;
         var ballot = Rules.Protocol.Moves.AdoptIngested(Value, MoveEpoch).Version.Ballot;
 
-        Assert.Equal(3, target.GetOwner(MovedShard, ballot, [3]));
+        Assert.Equal(3, target.GetOwner(ballot, [3]));
     }
 
     [Fact]

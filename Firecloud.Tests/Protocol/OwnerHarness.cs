@@ -28,7 +28,7 @@ internal sealed class ReplicaSet
                 AllowsBallotAbovePromise = true,
             }),
         ];
-        Acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, Configuration.Epoch) { Placement = configuration.Placement })];
+        Acceptors = [.. Stores.Select(CreateAcceptor)];
     }
 
     public Configuration Configuration { get; }
@@ -46,6 +46,17 @@ internal sealed class ReplicaSet
 
     public void StoreUnaccepted(Record record, params int[] members) => StoreRecord(record, true, members);
 
+    private Acceptor CreateAcceptor(MemoryRecordStore store, int member)
+    {
+        var marks = new LogMarks(store, Configuration.Shards, new Random(member));
+        return new Acceptor(store, member, Configuration.Epoch)
+        {
+            Placement = Configuration.Placement,
+            Marks = marks,
+            OnAccepted = (key, record, _) => marks.OnStored(key, record),
+        };
+    }
+
     private void StoreRecord(Record record, bool isUnaccepted, int[] members)
     {
         foreach (var member in members)
@@ -54,16 +65,16 @@ internal sealed class ReplicaSet
 }
 
 /// <summary>A test harness for the proposer of one coordinator.</summary>
-internal sealed class OwnerHarness
+internal class OwnerHarness
 {
     public static readonly ProposerLimits Limits = new(1000, 1000, 1000, 500, 30, 0, 0);
 
     private readonly List<ReplicaItem>[] _pendingItems;
 
-    public OwnerHarness(ReplicaSet? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null)
+    public OwnerHarness(ReplicaSet? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null, Configuration? configuration = null)
     {
         Replicas = replicas ?? new ReplicaSet();
-        Proposer = new Proposer(Replicas.Configuration, self, boot ?? (ulong)(100 + self), limits ?? Limits);
+        Proposer = new Proposer(configuration ?? Replicas.Configuration, self, boot ?? (ulong)(100 + self), limits ?? Limits);
         _pendingItems = [.. Replicas.Configuration.Members.Select(_ => new List<ReplicaItem>())];
     }
 
@@ -117,6 +128,7 @@ internal sealed class OwnerHarness
 
     public IReadOnlyList<ReplicaItem> Flush()
     {
+        Proposer.Context.Log?.Advance();
         Proposer.Flush();
         var outbox = Proposer.Outbox;
         // The harness sends every read to all members, instead of trying a minimal quorum first.

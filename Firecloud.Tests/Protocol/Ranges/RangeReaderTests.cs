@@ -22,6 +22,18 @@ public class RangeReaderTests
     }
 
     [Fact]
+    public void Reader_repeats_a_round_when_a_member_reports_a_new_gap_number()
+    {
+        _harness.Start(Request());
+        _harness.Deliver(_harness.TakePages().Select(page => page with { GapNumber = (ulong)page.From }));
+        Assert.Empty(_harness.Reader.Responses);
+
+        _harness.Deliver(_harness.TakePages().Select(page => page with { GapNumber = (ulong)page.From }));
+
+        Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
+    }
+
+    [Fact]
     public void Reader_queries_the_other_members_when_a_page_is_lost()
     {
         _harness.Start(Request());

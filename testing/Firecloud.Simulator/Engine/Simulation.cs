@@ -78,8 +78,9 @@ internal sealed partial class Simulation
                     .WithReclaims(seed),
                 seed
             );
-        if (hasCommitLog is { } hasLog)
-            Options = Options with { Proposer = Options.Proposer with { LogSlots = hasLog ? Math.Max(1, Options.Proposer.LogSlots) : 0 } };
+        // Some runs have no commit log, like a cluster whose shards have moved. With few slots, each is reused more often.
+        if (options is null && (hasCommitLog ?? (swarm == TransactionSwarms.CommitLog || seed / 11 % 4 != 0)))
+            Options = Options with { Proposer = Options.Proposer with { LogSlots = 1 << (int)(seed / 13 % 4) } };
         Rules = rules ?? Rules.Protocol;
         Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);

@@ -357,8 +357,6 @@ internal sealed record SimOptions
             Proposer = Proposer with
             {
                 MaxBatches = maxBatches,
-                // A cluster whose shards have moved has no commit log. Few slots are reused more often.
-                LogSlots = (seed / 11 % 4) switch { 0 => 0, 1 => 1, 2 => 2, _ => Protocol.Model.LogSlots.Count },
                 MaxDedupEntries = seed % 3 == 0 ? 0 : 8,
                 HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2,
                 AcceptDelayMs = seed % 5 == 1 ? 10 : 0,

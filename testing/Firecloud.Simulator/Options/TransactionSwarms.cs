@@ -138,8 +138,32 @@ internal static class TransactionSwarms
             }
         );
 
+    /// <summary>
+    /// Gets the swarm in which owners are deposed and writes are lost during commits, while clients read at other nodes, read
+    /// ranges and take backups.
+    /// </summary>
+    public static Swarm CommitLog { get; } =
+        new("commit-log", (options, r) =>
+            WithTransactions(r.Pick(Swarms.StaleOwners, Swarms.Crashing, Swarms.Deleting).Focus(options, r), r) with
+            {
+                Votes = r.OneIn(2) ? [2, 1, 1, 1] : [1, 1, 1],
+                Shards = 4,
+                Operations = 24,
+                MeanCallIntervalMs = r.Pick(15, 40),
+                MaxDelayMs = r.Pick(2, 10),
+                MaxExtraDelayMs = 200,
+                LossRate = r.Pick(0, 0.03, 0.1),
+                MeanFaultIntervalMs = r.Pick(80, 200),
+                TransactionRate = 0.4,
+                TransactionStopRate = 0,
+                RangeReadRate = 0.2,
+                SnapshotRate = r.Pick(0, 0.1),
+                Proposer = options.Proposer with { MaxInFlightCalls = 10_000, MaxCachedKeys = 1000, TombstonePurgeDelayMs = 0 },
+            }
+        ) { VariesVotes = false };
+
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring];
+    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring, CommitLog];
 
     // Inject faults only into the clients that run transactions, so that most transactions get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(

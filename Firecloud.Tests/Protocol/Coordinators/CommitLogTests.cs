@@ -1,0 +1,384 @@
+// Tests each rule of docs/internals/commit-log.md with a scripted schedule. Member 0 has two votes, so the members 0 and 1 form a
+// quorum, and so do the members 1, 2 and 3.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Coordinators;
+
+public sealed class CommitLogTests
+{
+    private const int Shards = 3;
+
+    private static readonly Key A = FindKey(shard: 1);
+    private static readonly Key B = FindKey(shard: 2);
+    private static readonly UInt128 SlotName = (UInt128)2 << 96;
+    private static readonly Key Slot = TransactionKeys.ForSlot(SlotName);
+
+    private readonly ReplicaSet _replicas = new(Shards);
+    private readonly Node _owner;
+
+    public CommitLogTests()
+    {
+        _owner = TakeOver(0);
+        _owner.Run(Slot, Operation.Put(CommitRecord.Empty));
+        _owner.Run(A, Make.Put("first"));
+        _owner.Run(B, Make.Put("first"));
+        _owner.Send(Slot, _owner.PrepareCommit("old", [A, B]));
+        _owner.Settle();
+    }
+
+    [Fact]
+    public void Transaction_takes_one_round_with_one_record()
+    {
+        var commit = _owner.PrepareCommit("new", [A], reads: [B]);
+        Assert.Empty(_owner.PendingFor(1));
+
+        var request = _owner.Send(Slot, commit);
+        Assert.True(LogSlots.Contains(Assert.Single(_owner.PendingFor(1)).Key));
+        _owner.Deliver(0);
+        Assert.Null(_owner.ReplyTo(request));
+        _owner.Deliver(1);
+
+        Assert.Equal(Outcome.Applied, _owner.ReplyTo(request)?.Outcome);
+        Assert.Equal([Slot, A], _owner.PendingFor(1).Select(item => item.Key));
+        Assert.Equal("new", Make.Text(_owner.ReplyTo(_owner.Send(A, TransactionStep.CreatePeek(1, isSpeculative: true)))?.Value));
+    }
+
+    [Fact]
+    public void Speculative_read_waits_until_its_record_is_chosen()
+    {
+        _owner.Send(A, Make.Put("new"));
+        var peek = _owner.Send(A, TransactionStep.CreatePeek(1, isSpeculative: true));
+        Assert.Null(_owner.ReplyTo(peek));
+        _owner.Deliver(0, 1);
+        Assert.Equal("new", Make.Text(_owner.ReplyTo(peek)?.Value));
+    }
+
+    [Fact]
+    public void Commit_fails_if_a_read_key_has_changed() => AssertFailsAfter(B, Make.Put("changed"));
+
+    [Fact]
+    public void Commit_fails_if_its_slot_has_been_fenced() => AssertFailsAfter(Slot, Operation.Put(CommitRecord.Empty));
+
+    [Fact]
+    public void Commit_fails_if_a_lock_has_been_replaced()
+    {
+        var first = _owner.PrepareCommit("new", [A]);
+        _owner.Run(A, TransactionStep.CreateFinish(_owner.Attempt, null));
+        _owner.PrepareCommit("other", [A]);
+        Assert.Equal(Outcome.NotMatched, _owner.Run(Slot, first).Outcome);
+    }
+
+    [Fact]
+    public void Write_to_a_read_key_waits_until_the_commit_is_chosen()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A], reads: [B]));
+        var put = _owner.Send(B, Make.Put("later"));
+        Assert.Equal(ReplyStatus.Waiting, _owner.ReplyTo(put)?.Status);
+        _owner.DeliverAll();
+        Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(put)?.Status);
+    }
+
+    [Fact]
+    public void Check_fails_while_a_commit_to_its_key_is_being_logged()
+    {
+        var readVersion = _owner.Run(A, TransactionStep.WaitingPeek).AssignedVersion;
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
+        Assert.Equal(Outcome.NotMatched, _owner.Run(A, TransactionStep.CreateCheck(readVersion)).Outcome);
+    }
+
+    [Fact]
+    public void New_owner_replays_a_commit_and_answers_its_retry()
+    {
+        var commit = _owner.PrepareCommit("new", [A, B]);
+        var request = _owner.Send(Slot, commit);
+        _owner.DeliverLog(0, 1);
+
+        var next = TakeOver(1);
+        next.Submit(Make.Request(request, commit, _owner.GetBallot(Slot), attempt: 2, key: Slot));
+        next.DeliverAll();
+
+        Assert.Equal(("new", "new"), (next.Get(A), next.Get(B)));
+        Assert.Equal(Outcome.Applied, next.ReplyTo(request)?.Outcome);
+    }
+
+    [Fact]
+    public void Replay_keeps_a_later_write()
+    {
+        _owner.Run(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.Run(A, Make.Put("later"));
+        Assert.Equal("later", TakeOver(1).Get(A));
+    }
+
+    [Fact]
+    public void Commit_that_one_takeover_has_missed_never_takes_effect()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
+        _owner.DeliverLog(3);
+
+        TakeOver(1, quorum: [0, 1]);
+
+        Assert.Equal("old", TakeOver(2, quorum: [1, 2, 3]).Get(A));
+    }
+
+    [Fact]
+    public void Deposed_holder_of_the_log_cannot_open_a_shard()
+    {
+        var next = TakeOver(1);
+        next.Send(Slot, next.PrepareCommit("new", [A]));
+        next.DeliverLog(0, 1);
+
+        _owner.Proposer.ObserveBallot(1, next.GetBallot(A));
+
+        Assert.Equal(ReplyStatus.Redirect, _owner.Run(A, TransactionStep.WaitingPeek).Status);
+    }
+
+    [Fact]
+    public void Shard_stays_closed_until_the_commits_in_flight_are_chosen()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.Proposer.GetOwner(1).StepDown();
+
+        var peek = _owner.Send(A, TransactionStep.WaitingPeek);
+        _owner.DeliverAll(item => !LogSlots.Contains(item.Key));
+        Assert.Null(_owner.ReplyTo(peek));
+
+        _owner.DeliverAll();
+        Assert.Equal("new", Make.Text(_owner.ReplyTo(peek)?.Value));
+    }
+
+    [Fact]
+    public void Blind_write_waits_until_its_shard_is_open()
+    {
+        var next = TakeOver(1, quorum: []);
+        var put = next.Send(A, Make.Put("blind"));
+        Assert.DoesNotContain(next.PendingFor(0), item => item.Operation == ReplicaOperation.Accept);
+        next.DeliverAll();
+        Assert.Equal(ReplyStatus.Done, next.ReplyTo(put)?.Status);
+    }
+
+    [Fact]
+    public void Log_slot_keeps_a_write_until_its_key_has_it()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1, 2, 3);
+        _owner.Proposer.OnTick(2 * Node.SettleMs);
+        _owner.Flush();
+        _owner.DeliverLog(0, 1, 2, 3);
+        Assert.Equal("new", TakeOver(1).Get(A));
+    }
+
+    [Fact]
+    public void Tombstone_stays_while_the_log_has_an_earlier_write()
+    {
+        _owner.Run(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.Run(A, Operation.Delete());
+        Assert.Null(TakeOver(1).Get(A));
+    }
+
+    [Fact]
+    public void Tombstone_is_purged_after_the_log_has_been_cleared()
+    {
+        _owner.Run(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.Run(A, Operation.Delete());
+        _owner.Settle();
+        _owner.Settle();
+        Assert.All(_replicas.Stores, store => Assert.False(store.Get(1, A).Record.Exists));
+    }
+
+    [Fact]
+    public void Log_slot_is_created_before_it_receives_a_commit()
+    {
+        var owner = new Node(new ReplicaSet(Shards), 0);
+        owner.Run(Slot, Operation.Put(CommitRecord.Empty));
+        Assert.DoesNotContain(LogSlots.Keys, slot => owner.Replicas.Stores[0].Get(LogSlots.Shard, slot).Record.Exists);
+
+        owner.Send(Slot, owner.PrepareCommit("new", [A]));
+
+        Assert.All(owner.PendingFor(0), item => Assert.Equal(LogCodec.Empty, item.Record!.Value));
+    }
+
+    [Fact]
+    public void Quorum_read_of_a_marked_key_is_redirected()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1);
+        Assert.Equal(ReplyStatus.Redirect, new Node(_replicas, 2).Read(A, [3, 2, 1]).Status);
+    }
+
+    [Fact]
+    public void Quorum_read_is_redirected_if_a_member_has_dropped_its_mark()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1);
+        var reader = new Node(_replicas, 2);
+        var get = reader.StartRead(A);
+        reader.Deliver(3);
+
+        _owner.Deliver(1, 2, 3);
+        _owner.Proposer.OnTick(2 * Node.SettleMs);
+        _owner.Flush();
+        _owner.DeliverLog(0);
+        reader.Deliver(0);
+
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(get)?.Status);
+    }
+
+    [Fact]
+    public void Page_lists_a_marked_key_that_has_no_record()
+    {
+        var absent = new Key("new key");
+        _owner.Send(Slot, _owner.PrepareCommit("new", [absent]));
+        _owner.DeliverLog(0, 1);
+        var request = new RangePageRequest(0, 1, KeyInterval.All, IsReverse: false, 100, RangePageContent.Keys);
+
+        var page = RangePageServer.ReadPage(_replicas.Stores[1], _replicas.Configuration, 1, request, 1 << 20, marks: _replicas.Acceptors[1].Marks);
+
+        Assert.Contains(page.Entries, entry => entry.Key == absent && entry is { IsUnaccepted: true, IsTombstone: false });
+        Assert.NotEqual(0, page.Totals.Locked);
+    }
+
+    [Fact]
+    public void Restarted_replica_has_its_marks_and_a_new_gap_number_and_reports_the_slot()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1);
+        var marks = new LogMarks(_replicas.Stores[1], Shards, new Random(7));
+
+        marks.Load();
+
+        Assert.True(marks.IsMarked(A, _replicas.Stores[1].Get(1, A).Record));
+        Assert.NotEqual(_replicas.Acceptors[1].Marks!.GapNumber, marks.GapNumber);
+        Assert.Null(marks.TakeOverdue(0));
+        Assert.True(LogSlots.Contains(marks.TakeOverdue(LogMarks.ReportAfterMs)!.Value));
+    }
+
+    [Fact]
+    public void Cell_serves_nothing_until_its_log_is_empty_after_a_second_cell_has_been_added()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1);
+        var single = _replicas.Configuration;
+        var map = single.Placement.Map.With(new Cell(1, CellState.Active, Make.Configuration(Shards)));
+        var placement = single.Placement with { Map = map };
+        Assert.False(placement.HasSameRoles(single.Placement));
+        var next = new Node(_replicas, 1, single.WithPlacement(placement));
+        next.TakeLog();
+
+        var peek = next.Send(B, TransactionStep.CreatePeek(1, isSpeculative: true));
+        next.DeliverAll(item => item.Key != A);
+        Assert.Null(next.ReplyTo(peek));
+        next.DeliverAll();
+
+        Assert.False(next.ReplyTo(peek)!.IsSpeculative);
+        Assert.Equal("new", Make.Text(_replicas.Stores[0].Get(1, A).Record.Value));
+    }
+
+    private static Key FindKey(int shard) => Enumerable.Range(0, 100).Select(i => new Key($"key{i}")).First(key => key.Shard(Shards) == shard);
+
+    private void AssertFailsAfter(Key key, Operation operation)
+    {
+        var commit = _owner.PrepareCommit("new", [A], reads: [B]);
+        _owner.Run(key, operation);
+        Assert.Equal(Outcome.NotMatched, _owner.Run(Slot, commit).Outcome);
+        Assert.Equal("old", _owner.Get(A));
+    }
+
+    // Starts a takeover, and delivers its messages to the given members or to all of them.
+    private Node TakeOver(int member, int[]? quorum = null)
+    {
+        var node = new Node(_replicas, member);
+        node.TakeLog();
+        node.DeliverAll(_ => true, quorum);
+        return node;
+    }
+
+    private sealed class Node(ReplicaSet replicas, int self, Configuration? configuration = null)
+        : OwnerHarness(replicas, self, Limits with { LogSlots = 2 }, configuration: configuration)
+    {
+        public const int SettleMs = 100;
+
+        private ulong _lastRequest = 1000 * (ulong)self;
+
+        public TransactionId Attempt { get; private set; } = new(SlotName, 0);
+
+        public Ballot GetBallot(Key key) => Proposer.GetOwner(key.Shard(Shards)).Ballot;
+
+        public void TakeLog()
+        {
+            for (var shard = 0; shard < Shards; shard++)
+                Proposer.ObserveBallot(shard, Replicas.Stores.Max(store => store.GetPromised(shard)));
+            Proposer.GetOwner(LogSlots.Shard).BecomeOwner();
+            Flush();
+        }
+
+        public ulong Send(Key key, Operation operation)
+        {
+            Proposer.GetOwner(key.Shard(Shards)).BecomeOwner();
+            Submit(Make.Request(++_lastRequest, operation, GetBallot(key), key: key));
+            return _lastRequest;
+        }
+
+        public Reply Run(Key key, Operation operation)
+        {
+            var request = Send(key, operation);
+            DeliverAll();
+            return ReplyTo(request)!;
+        }
+
+        public string? Get(Key key) => Make.Text(Run(key, Operation.Get).Value);
+
+        public ulong StartRead(Key key)
+        {
+            Submit(Make.Request(++_lastRequest, Operation.Get, key: key));
+            return _lastRequest;
+        }
+
+        public Reply Read(Key key, int[] members)
+        {
+            var request = StartRead(key);
+            Deliver(members);
+            return ReplyTo(request)!;
+        }
+
+        // Locks and reads the keys, and returns the Commit operation.
+        public Operation PrepareCommit(string value, Key[] writes, Key[]? reads = null)
+        {
+            var slotVersion = Run(Slot, Operation.Get).VisibleVersion;
+            Attempt = Attempt with { Attempt = Attempt.Attempt + 1 };
+            var acquire = TransactionStep.CreateLock(new TransactionLock(Attempt, slotVersion, 1, 250), 1, isSpeculative: true);
+            var peek = TransactionStep.CreatePeek(1, isSpeculative: true);
+            var commit = new CommitRecord(
+                Attempt.Attempt,
+                Array.ConvertAll(writes, key => new TransactionWrite(key, Run(key, acquire).AssignedVersion, Make.Bytes(value), ValueKind.String, 0, 0))
+            )
+            {
+                Reads = Array.ConvertAll(reads ?? [], key => (key, Run(key, peek).AssignedVersion)),
+            };
+            return TransactionStep.CreateCommit(slotVersion, commit.Encode());
+        }
+
+        public void DeliverLog(params int[] members) => DeliverAll(item => LogSlots.Contains(item.Key), members);
+
+        public void DeliverAll(Func<ReplicaItem, bool> predicate, int[]? members = null)
+        {
+            members ??= [0, 1, 2, 3];
+            while (members.Any(member => PendingFor(member).Any(predicate)))
+                Array.ForEach(members, member => DeliverOnly(member, predicate));
+        }
+
+        // Completes all writes, and clears the log.
+        public void Settle()
+        {
+            DeliverAll();
+            Proposer.OnTick(Proposer.Context.NowMs + SettleMs);
+            Flush();
+            DeliverAll();
+        }
+    }
+}
