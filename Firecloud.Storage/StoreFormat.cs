@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using RocksDbSharp;
 
@@ -64,10 +65,20 @@ internal static class StoreFormat
         }
     }
 
+    /// <summary>Marks the directory with the current format, so that a version that would ignore the commit log refuses it.</summary>
+    public static void Upgrade(string directory)
+    {
+        var marker = Path.Combine(directory, MarkerFileName);
+        if (File.Exists(marker))
+            return;
+        DurableFiles.Write(marker, "");
+        DurableFiles.SyncDirectoryAndAncestors(directory);
+    }
+
     /// <exception cref="StoreRefusedException">The format is not supported.</exception>
     public static void Check(string directory, ulong format)
     {
-        if (format == RocksLayout.Format)
+        if (format is >= RocksLayout.OldestFormat and <= RocksLayout.Format)
             return;
         var remedy =
             format > RocksLayout.Format
@@ -75,8 +86,8 @@ internal static class StoreFormat
                 : "To keep the data, start the version of Firecloud that wrote the directory, run 'firecloud backup', and run "
                     + "'firecloud restore' against a new cluster with empty data directories.";
         throw new StoreRefusedException(
-            $"The data directory {directory} has storage format {format}, but this program supports only format "
-                + $"{RocksLayout.Format}. Nothing was changed. {remedy}"
+            $"The data directory {directory} has storage format {format}, but this program supports only formats "
+                + $"{RocksLayout.OldestFormat} to {RocksLayout.Format}. Nothing was changed. {remedy}"
         );
     }
 }

@@ -103,7 +103,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
             new(-1, endpoint, key.Key, operation)
             {
                 CalledAt = _calledAt,
-                ReturnedAt = _areReadsChecked ? now : Checked.Operation.Never,
+                ReturnedAt = now,
                 Result = result,
             };
     }
