@@ -4,6 +4,8 @@
   href: cells.md
 - name: Transactions
   href: transactions.md
+- name: Commit log
+  href: commit-log.md
 - name: Command groups
   href: command-groups.md
 - name: Collections
