@@ -16,7 +16,8 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   abuse             measure a second user's latency under each known attack
   persistence       compare the Akka.Persistence journal with PostgreSQL
 
-Other suites: overload, latency, growth, ranges, scripts, collections, cells, watch, locks, telemetry, idle, loss, transport, store.
+Other suites: overload, latency, transactions, growth, ranges, scripts, collections, cells, watch, locks, telemetry, idle, loss,
+transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
 }

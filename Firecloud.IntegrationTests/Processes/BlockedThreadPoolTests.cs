@@ -1,7 +1,10 @@
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Extensions;
+using Firecloud.Lab.Network;
+using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using Medallion.Threading;
 using Microsoft.Extensions.Caching.Distributed;
@@ -19,6 +22,14 @@ public sealed class BlockedThreadPoolTests
     [Fact, Trait("Category", "Extended")]
     public Task Synchronous_calls_succeed_and_a_lock_stays_held_while_the_pool_is_blocked_for_20_seconds() =>
         RunAsync(blockedSeconds: 20);
+
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.TunDevice, Needs.Gcc), Trait("Category", "Soak")]
+    public async Task Synchronous_calls_succeed_and_a_lock_stays_held_while_the_pool_is_blocked_in_the_zones_profile()
+    {
+        await using var network = await LabNetwork.CreateAsync(4, DeploymentProfile.Zones);
+        await using var cluster = await ProcessCluster.StartAsync(FirecloudStore.CreateOptions(network, 4, settings: null));
+        await RunAsync(cluster.Client, TimeSpan.FromSeconds(20));
+    }
 
     [Theory, InlineData("127.0.0.1"), InlineData("localhost")]
     public async Task Client_connects_and_reconnects_while_the_pool_is_blocked(string host)
@@ -63,9 +74,13 @@ public sealed class BlockedThreadPoolTests
 
     private static async Task RunAsync(int blockedSeconds)
     {
-        var duration = TimeSpan.FromSeconds(blockedSeconds);
         await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { Votes = [1] });
         await using var client = await FirecloudClient.ConnectAsync($"{cluster.Addresses[0]},connectTimeout=30s");
+        await RunAsync(client, TimeSpan.FromSeconds(blockedSeconds));
+    }
+
+    private static async Task RunAsync(FirecloudClient client, TimeSpan duration)
+    {
         var cache = new FirecloudCache(client, "cache:", TimeProvider.System);
         var locks = new FirecloudLockProvider(client, null);
         await using var held = await client.LockAsync("held", new LockOptions { Lease = duration * 0.75 });

@@ -23,6 +23,7 @@ Suite[] suites =
     AbuseBench.Suite,
     OverloadBench.Suite,
     LatencyBench.Suite,
+    TransactionsBench.Suite,
     GrowthBench.Suite,
     RangesBench.Suite,
     ScriptsBench.Suite,

@@ -27,6 +27,9 @@ internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
 
     public abstract IReadOnlyList<ServerProcess> Servers { get; }
 
+    /// <summary>Gets the addresses to which the store's own client library connects.</summary>
+    public abstract string[] Addresses { get; }
+
     public abstract Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
 
     public abstract ValueTask DisposeAsync();
@@ -37,9 +40,11 @@ internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : De
 {
     public override IReadOnlyList<ServerProcess> Servers => etcd.Servers;
 
-    public static async Task<DelayedEtcd> StartAsync(string directory)
+    public override string[] Addresses => etcd.ClientUrls;
+
+    public static async Task<DelayedEtcd> StartAsync(string directory, DeploymentProfile profile)
     {
-        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, InitialProfile);
+        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, profile);
         try
         {
             return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, network: network));
@@ -64,11 +69,11 @@ internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : De
 /// <summary>Four Firecloud nodes with delayed links and disk storage, accessed over the Redis protocol.</summary>
 internal sealed class DelayedFirecloud : DelayedStore
 {
-    private const int Nodes = 4;
+    public const int Nodes = 4;
 
     // Every node has its own network namespace, so these ports are always free.
     private const int Port = 8808;
-    private const int RespPort = 7379;
+    public const int RespPort = 7379;
 
     private readonly RespLoop _loop = new();
     private readonly List<ServerProcess> _servers = [];
@@ -98,7 +103,7 @@ internal sealed class DelayedFirecloud : DelayedStore
 
     public override IReadOnlyList<ServerProcess> Servers => _servers;
 
-    public string[] Addresses => _cluster.Addresses;
+    public override string[] Addresses => _cluster.Addresses;
 
     public static async Task<DelayedFirecloud> StartAsync(string hostDll, string settings, DeploymentProfile profile)
     {
@@ -132,4 +137,20 @@ internal sealed class DelayedFirecloud : DelayedStore
         await _cluster.DisposeAsync();
         await Network.DisposeAsync();
     }
+}
+
+/// <summary>The Redis clients of a <see cref="DelayedFirecloud"/>.</summary>
+/// <param name="store">The nodes.</param>
+/// <param name="nodes">The number of nodes over which the clients are spread. The first one is the master.</param>
+internal sealed class DelayedResp(DelayedFirecloud store, int nodes) : IRespStore
+{
+    public IReadOnlyList<ServerProcess> Servers => store.Servers;
+
+    public int[] Ports => [DelayedFirecloud.RespPort];
+
+    public (string Host, int Port) GetEndpoint(int connection) => (store.Network.Slot.Address(connection % nodes), Ports[0]);
+
+    public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) => store.ConnectAsync(connections, data);
+
+    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 }

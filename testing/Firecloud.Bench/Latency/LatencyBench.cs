@@ -22,20 +22,8 @@ internal static class LatencyBench
 
     private const string RoundTrip = "measured round trip, ms";
 
-    private static readonly Contender FirecloudStore = new("Firecloud, RESP", async _ =>
-        await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable), "", DelayedStore.InitialProfile)
-    )
-    {
-        UnsupportedReason = DelayedNetwork.UnsupportedReason,
-    };
-
-    private static readonly Contender EtcdStore = new("etcd", async stores =>
-        await DelayedEtcd.StartAsync(stores.CreateDirectory())
-    )
-    {
-        UnsupportedReason = DelayedNetwork.UnsupportedReason ?? Contenders.Etcd.UnsupportedReason,
-        WarmsUpQuickly = true,
-    };
+    private static readonly Contender FirecloudStore = DelayedContenders.CreateFirecloud("Firecloud, RESP", DelayedStore.InitialProfile);
+    private static readonly Contender EtcdStore = DelayedContenders.CreateEtcd("etcd", DelayedStore.InitialProfile);
 
     private static Row[] CreateRows()
     {

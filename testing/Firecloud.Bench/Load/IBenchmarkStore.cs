@@ -16,8 +16,11 @@ internal interface IBenchmarkStore : IAsyncDisposable
 /// <summary>A store under test that supports the Redis protocol.</summary>
 internal interface IRespStore : IBenchmarkStore
 {
-    /// <summary>Gets the local ports over which client connections are distributed.</summary>
+    /// <summary>Gets the ports over which client connections are distributed.</summary>
     int[] Ports { get; }
+
+    /// <summary>Returns the address for the connection with the given number.</summary>
+    (string Host, int Port) GetEndpoint(int connection) => ("127.0.0.1", Ports[connection % Ports.Length]);
 }
 
 internal static class Readiness

@@ -1,8 +1,11 @@
 using System.Diagnostics;
+using Firecloud.Bench.Latency;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
 using Firecloud.Bench.Stores.Etcd;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Bench.Locks;
 
@@ -33,14 +36,20 @@ internal static class LocksBench
             MeasureAsync(nodes.Addresses, time)
         );
         var etcd = Metric.Create<EtcdServers>(title, Contenders.Etcd, (servers, time) => MeasureAsync(servers.ClientUrls, time));
-        return
-        [
-            Row.Ratio("turns", firecloud, etcd, Turns),
-            Row.Ratio("turns", firecloud, etcd, LongestWait, max: 2),
-            new("turns", firecloud[Imbalance]) { Max = 1.2 },
-            Row.Check("turns", firecloud[Overlaps]),
-        ];
+        var firecloudInZones = Metric.Create<DelayedStore>(title, DelayedContenders.CreateFirecloud("Firecloud, zones", DeploymentProfile.Zones), (store, time) =>
+            MeasureAsync([.. store.Addresses.Select(address => $"{address},secret={TestSecrets.Members}")], time)
+        );
+        var etcdInZones = Metric.Create<DelayedStore>(title, DelayedContenders.CreateEtcd("etcd, zones", DeploymentProfile.Zones), (store, time) => MeasureAsync(store.Addresses, time));
+        return [.. Compare("turns", firecloud, etcd), .. Compare("zones", firecloudInZones, etcdInZones)];
     }
+
+    private static Row[] Compare(string id, Metric firecloud, Metric etcd) =>
+        [
+            Row.Ratio(id, firecloud, etcd, Turns),
+            Row.Ratio(id, firecloud, etcd, LongestWait, max: 2),
+            new(id, firecloud[Imbalance]) { Max = 1.2 },
+            Row.Check(id, firecloud[Overlaps]),
+        ];
 
     private static async Task<Sample> MeasureAsync(string[] addresses, TimeSpan time)
     {

@@ -42,7 +42,13 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
             ];
     }
 
-    protected override async Task<double> RunAsync(int[] ports, TimeSpan time)
+    /// <summary>Creates an MSET of ten consecutive keys.</summary>
+    public static string[][] CreateMset(int first) =>
+        [
+            ["MSET", .. Enumerable.Range(first, 10).SelectMany(key => (string[])[Data.KeyText(key % Keys), Value])],
+        ];
+
+    protected override async Task<double> RunAsync(IRespStore store, TimeSpan time)
     {
         _pipelines ??= [.. Enumerable.Range(0, Keys / Depth).Select(_ => EncodePipeline())];
         var replies = createRequest(0).Length;
@@ -51,7 +57,8 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
         {
             for (var i = 0; i < Connections; i++)
             {
-                clients.Add(await RespClient.ConnectAsync("127.0.0.1", ports[i % ports.Length]));
+                var (host, port) = store.GetEndpoint(i);
+                clients.Add(await RespClient.ConnectAsync(host, port));
                 if (Setup is not null && await clients[i].ExecuteAsync(Setup, CancellationToken.None) is { IsError: true } error)
                     throw new SetupException($"{Title}: {Setup[0]} failed: {error.Text}");
             }

@@ -1,26 +1,38 @@
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores;
 using StackExchange.Redis;
 
 namespace Firecloud.Bench.Metrics;
 
-/// <summary>Callers that share one StackExchange.Redis connection. Each caller has one SET or GET in flight.</summary>
+/// <summary>Callers that share StackExchange.Redis connections, and send SET and GET.</summary>
 /// <param name="title">The display name.</param>
-/// <param name="user">The user that logs in.</param>
-/// <param name="writes">True to send SET, or false to send GET.</param>
-internal sealed class MultiplexerLoad(string title, User user, bool writes) : RequestLoad(title)
+/// <param name="user">The user that logs in, or null.</param>
+/// <param name="readFraction">The fraction of the commands that are GET, from 0 to 1.</param>
+internal sealed class MultiplexerLoad(string title, User? user, double readFraction) : RequestLoad(title)
 {
-    protected override async Task<double> RunAsync(int[] ports, TimeSpan time)
+    public int Connections { get; init; } = 1;
+
+    protected override async Task<double> RunAsync(IRespStore store, TimeSpan time)
     {
+        var (host, port) = store.GetEndpoint(0);
         var options = new ConfigurationOptions
         {
-            EndPoints = { { "127.0.0.1", ports[0] } },
-            User = user.Name,
-            Password = user.Password,
+            EndPoints = { { host, port } },
+            User = user?.Name,
+            Password = user?.Password,
             ConnectTimeout = 30_000,
             AsyncTimeout = 30_000,
         };
-        await using var connection = await ConnectionMultiplexer.ConnectAsync(options);
-        return await MeasureAsync(Enumerable.Repeat(connection.GetDatabase(), Callers), time, SendAsync);
+        var connections = await Task.WhenAll(Enumerable.Range(0, Connections).Select(_ => ConnectionMultiplexer.ConnectAsync(options)));
+        try
+        {
+            return await MeasureAsync(Enumerable.Range(0, Callers).Select(i => connections[i % Connections].GetDatabase()), time, SendAsync);
+        }
+        finally
+        {
+            foreach (var connection in connections)
+                await connection.DisposeAsync();
+        }
     }
 
     private async ValueTask SendAsync(IDatabase database)
@@ -28,9 +40,10 @@ internal sealed class MultiplexerLoad(string title, User user, bool writes) : Re
         var key = Random.Shared.Next(Keys);
         try
         {
-            var isDone = writes
-                ? await database.StringSetAsync(Data.Key(key), Data.Value(key))
-                : (await database.StringGetAsync(Data.Key(key))).HasValue;
+            var isDone =
+                Random.Shared.NextDouble() < readFraction
+                    ? (await database.StringGetAsync(Data.Key(key))).HasValue
+                    : await database.StringSetAsync(Data.Key(key), Data.Value(key));
             Count(isDone ? null : "nil");
         }
         catch (Exception e) when (e is RedisException or RedisTimeoutException)

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
@@ -15,6 +16,7 @@ internal abstract class RequestLoad(string title)
 
     protected const int Keys = Workload.DefaultKeys;
 
+    private readonly ConcurrentQueue<double> _latenciesMs = new();
     private long _counterError;
     private long _done;
     private long _failed;
@@ -27,38 +29,63 @@ internal abstract class RequestLoad(string title)
     /// <summary>Gets the keys that each successful request increments.</summary>
     public string[] Counters { get; init; } = [];
 
+    /// <summary>Gets the steps per second of all callers together, or 0 if each caller repeats its step immediately.</summary>
+    public double Rate { get; init; }
+
     private long Done => Volatile.Read(ref _done);
 
     /// <summary>Creates a metric that reports this load's successful requests per second and its error count.</summary>
     public Metric ToMetric(Contender contender) => Metric.Create<IRespStore>(title, contender, async (store, time) =>
         {
             var (before, doneBefore) = (await ReadCountersAsync(store.Ports[0]), Done);
-            var rate = await RunAsync(store.Ports, time);
+            _latenciesMs.Clear();
+            var rate = await RunAsync(store, time);
             foreach (var (from, to) in before.Zip(await ReadCountersAsync(store.Ports[0])))
                 _counterError += Math.Abs(to - from - (Done - doneBefore));
             return new Sample
             {
                 [Sample.PerSecond] = rate,
+                [LoadMetrics.P50] = _latenciesMs.IsEmpty ? double.NaN : Spread.Percentile(_latenciesMs, 50),
                 [Sample.Failures] = _failed,
                 [CounterError] = _counterError,
             };
         });
 
     /// <summary>Connects to the nodes, runs for the given time, and returns the successful requests per second.</summary>
-    protected abstract Task<double> RunAsync(int[] ports, TimeSpan time);
+    protected abstract Task<double> RunAsync(IRespStore store, TimeSpan time);
 
     /// <summary>Repeats a step for each caller until the time is over, and returns the successful requests per second.</summary>
     protected async Task<double> MeasureAsync<T>(IEnumerable<T> callers, TimeSpan time, Func<T, ValueTask> step)
     {
         var (before, clock) = (Done, Stopwatch.StartNew());
-        await Task.WhenAll(
-            callers.Select(async caller =>
-            {
-                while (clock.Elapsed < time)
-                    await step(caller);
-            })
-        );
+        await Task.WhenAll(Rate > 0 ? await Task.Run(StartAtRate) : callers.Select(RepeatAsync));
         return (Done - before) / clock.Elapsed.TotalSeconds;
+
+        async Task RepeatAsync(T caller)
+        {
+            while (clock.Elapsed < time)
+                await StepAsync(caller);
+        }
+
+        // The steps start on time even if earlier ones are late, which avoids coordinated omission.
+        List<Task> StartAtRate()
+        {
+            T[] all = [.. callers];
+            List<Task> steps = [];
+            for (; clock.Elapsed < time; Thread.Sleep(1))
+            {
+                while (steps.Count < Rate * clock.Elapsed.TotalSeconds)
+                    steps.Add(StepAsync(all[Random.Shared.Next(all.Length)]));
+            }
+            return steps;
+        }
+
+        async Task StepAsync(T caller)
+        {
+            var start = Stopwatch.GetTimestamp();
+            await step(caller);
+            _latenciesMs.Enqueue(Stopwatch.GetElapsedTime(start).TotalMilliseconds);
+        }
     }
 
     /// <summary>Counts a completed request, and prints the first error.</summary>

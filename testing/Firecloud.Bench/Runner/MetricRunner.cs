@@ -54,10 +54,16 @@ internal sealed class MetricRunner(StoreManager stores, Plan plan)
         if (loads.Count == 0 || plan.WarmSeconds == 0 || cluster.Key.StopsAfterEachRun)
             return;
         PrintLine($"Warming up {cluster.Key.Title}");
-        await stores.ActivateAsync(loads[0].Contender);
+        var store = await stores.ActivateAsync(loads[0].Contender);
+        var compilers = new CompilerActivity((store as IBenchmarkStore)?.Servers ?? []);
+        var limit = _clock.Elapsed + TimeSpan.FromSeconds(plan.MaxWarmSeconds);
         var end = _clock.Elapsed + TimeSpan.FromSeconds(cluster.Key.WarmsUpQuickly ? plan.WarmSeconds / 5 : plan.WarmSeconds);
-        for (var run = 0; run < loads.Count || _clock.Elapsed < end; run++)
+        var isQuiet = false;
+        for (var run = 0; run < loads.Count || _clock.Elapsed < end || (!isQuiet && _clock.Elapsed < limit); run++)
+        {
             await MeasureAsync(loads[run % loads.Count], stop);
+            isQuiet = compilers.IsQuiet();
+        }
     }
 
     private async Task<Sample> MeasureAsync(Metric metric, CancellationToken stop)

@@ -6,9 +6,12 @@ namespace Firecloud.Bench.Runner;
 /// <summary>The length and the size of a benchmark.</summary>
 /// <param name="Rounds">The number of times that each metric is measured.</param>
 /// <param name="Seconds">The duration of one run.</param>
-/// <param name="WarmSeconds">The duration of each cluster's unmeasured load, which lets tiered JIT compilation finish.</param>
+/// <param name="WarmSeconds">The minimum duration of each cluster's unmeasured load.</param>
 internal sealed record Plan(int Rounds, double Seconds, double WarmSeconds)
 {
+    /// <summary>Gets the duration up to which the warm-up continues while a JIT compiler is still busy.</summary>
+    public double MaxWarmSeconds { get; init; } = 240;
+
     /// <summary>Gets the number of keys, or 0 if the suite has no such parameter.</summary>
     public int Keys { get; init; }
 

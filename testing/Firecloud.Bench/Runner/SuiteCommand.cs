@@ -18,10 +18,11 @@ internal static class SuiteCommand
         var only = new Option<string?>("--only");
         var rounds = CreateNumber("--rounds", "Number of rounds", defaults.Rounds, 1, 99);
         var seconds = CreateNumber("--seconds", "Duration of each run in seconds", defaults.Seconds, 0.1, 600);
-        var warm = CreateNumber("--warm", "Duration of each cluster's warm-up in seconds", defaults.WarmSeconds, 0, 600);
+        var warm = CreateNumber("--warm", "Minimum warm-up of each cluster in seconds", defaults.WarmSeconds, 0, 600);
+        var maxWarm = CreateNumber("--max-warm", "Seconds to wait for the JIT compilers", defaults.MaxWarmSeconds, 0, 600);
         var keys = CreateNumber("--keys", "Number of keys", defaults.Keys, Workload.DefaultKeys, 100_000_000);
         var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
-        var command = new Command(suite.Name, suite.Description) { only, rounds, seconds, warm };
+        var command = new Command(suite.Name, suite.Description) { only, rounds, seconds, warm, maxWarm };
         if (defaults.Keys > 0)
             command.Add(keys);
         if (defaults.InMemory is not null)
@@ -35,6 +36,7 @@ internal static class SuiteCommand
             {
                 var plan = new Plan(parsed.GetValue(rounds), parsed.GetValue(seconds), parsed.GetValue(warm))
                 {
+                    MaxWarmSeconds = parsed.GetValue(maxWarm),
                     Keys = parsed.GetValue(keys),
                     InMemory = parsed.GetValue(memory),
                     Arguments = parsed,
@@ -73,6 +75,7 @@ internal static class SuiteCommand
         var cpu = model?.Split(':', 2)[1].Trim() ?? "unknown CPU";
         var options =
             Invariant($"--rounds {plan.Rounds} --seconds {plan.Seconds} --warm {plan.WarmSeconds}")
+            + (plan.MaxWarmSeconds == suite.Defaults.MaxWarmSeconds ? "" : Invariant($" --max-warm {plan.MaxWarmSeconds}"))
             + (plan.Keys == suite.Defaults.Keys ? "" : Invariant($" --keys {plan.Keys}"))
             + (plan.InMemory == true ? " --memory" : "");
         foreach (var option in suite.Options)
