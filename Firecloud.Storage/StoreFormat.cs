@@ -65,7 +65,7 @@ internal static class StoreFormat
         }
     }
 
-    /// <summary>Marks the directory with the current format, so that a version that would ignore the commit log refuses it.</summary>
+    /// <summary>Adds the marker of the current format, so that a version without the commit log refuses the store.</summary>
     public static void Upgrade(string directory)
     {
         var marker = Path.Combine(directory, MarkerFileName);

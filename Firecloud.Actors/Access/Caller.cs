@@ -94,8 +94,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null
                 : PageKeys.Contains(request.Key.Span) ? PageKeys.GetCollectionKey(request.Key.Span).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
-        )
-        ?? GetCommitDenial(request);
+        ) ?? GetCommitDenial(request);
 
     /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
     public string? GetDenial(KeyInterval interval) =>

@@ -219,7 +219,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private Predicate<int> GetShardFilter()
     {
         var configuration = _configuration;
-        var isCollector = configuration.GetPreferredOwner(_responsive) == node.Self || configuration.GetPreferredOwner(_responsive - _full) == node.Self;
+        var isCollector =
+            configuration.GetPreferredOwner(_responsive) == node.Self
+            || configuration.GetPreferredOwner(_responsive - _full) == node.Self;
         return shard => isCollector && configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing;
     }
 

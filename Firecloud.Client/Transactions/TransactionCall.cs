@@ -52,7 +52,17 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         _failure = null;
         return ThrowIfFailed(
             await store
-                .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock, needsSnapshot)
+                .Transactions.RunAsync(
+                    keys,
+                    evaluate,
+                    RequireTime(),
+                    store.Flow,
+                    cancellationToken,
+                    _priority,
+                    filter,
+                    mayLock,
+                    needsSnapshot
+                )
                 .ConfigureAwait(false)
         );
     }

@@ -148,7 +148,10 @@ internal sealed class Admission(Proposer proposer)
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var isHigher = requiredBallot > owner.HighestSeen;
         var highestBallot = isHigher ? requiredBallot : owner.HighestSeen;
-        var isRemoteOwner = _context.Reachability.ShouldRedirect(owner == owner.Governing ? highestBallot : owner.Governing.HighestSeen, request);
+        var isRemoteOwner = _context.Reachability.ShouldRedirect(
+            owner == owner.Governing ? highestBallot : owner.Governing.HighestSeen,
+            request
+        );
         var raisesLocalBallot = owner.IsOwner ? isHigher : !isRemoteOwner;
         if (raisesLocalBallot && !CanTakeOver(owner, isRemoteOwner: false))
             return true;
@@ -176,7 +179,13 @@ internal sealed class Admission(Proposer proposer)
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
-            _context.Outbox.Reply(origin, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.Governing.HighestSeen });
+            _context.Outbox.Reply(
+                origin,
+                CreateReply(request, ReplyStatus.Redirect) with
+                {
+                    Ballot = owner.Governing.HighestSeen,
+                }
+            );
             return;
         }
         // To verify the requested ballot, this node must take over the shard. Apply the rate limit for takeovers, so that an

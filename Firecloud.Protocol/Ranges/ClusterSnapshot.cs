@@ -96,7 +96,11 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         // Adds the keys that exist only in the commit log.
         void AddLoggedBefore(Key? end)
         {
-            for (; logged.TryPeek(out var next) && (end is null || Key.ByBytes.Compare(next.Key, end.Value) < 0); logged.Dequeue())
+            for (
+                ;
+                logged.TryPeek(out var next) && (end is null || Key.ByBytes.Compare(next.Key, end.Value) < 0);
+                logged.Dequeue()
+            )
             {
                 if (next.Record.Value is not null)
                     add(next.Key, next.Record);

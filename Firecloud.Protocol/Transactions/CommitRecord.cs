@@ -89,7 +89,14 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             var reads = new (Key, RecordVersion)[reader.AtEnd ? 0 : reader.ReadCount(MinReadBytes)];
             for (var i = 0; i < reads.Length; i++)
                 reads[i] = (reader.ReadKey(), reader.ReadVersion());
-            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes) { Leader = leader, Reads = reads, KeepsLocks = keepsLocks } : null;
+            return Array.TrueForAll(writes, IsValid)
+                ? new CommitRecord(attempt, writes)
+                {
+                    Leader = leader,
+                    Reads = reads,
+                    KeepsLocks = keepsLocks,
+                }
+                : null;
         }
         catch (MalformedBytesException)
         {

@@ -30,7 +30,10 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             { Outcome: ResultKind.Unknown } unknown => OperationResult.Unknown(
                 $"The commit was sent{DescribeCell(" to", unknown.Slot!.Key)}, but its outcome could not be read. Either all "
                     + "writes of the transaction are applied or none is. Read the keys before retrying."
-            ) with { UnknownWrite = unknown.UnknownCommit },
+            ) with
+            {
+                UnknownWrite = unknown.UnknownCommit,
+            },
             { Outcome: ResultKind.Refused, Proposal: not null } aborted => OperationResult.Refused(
                 RefusalCode.TimedOut,
                 $"The commit{DescribeCell(" in", aborted.Slot!.Key)} was aborted, because it waited too long for the commands "
@@ -160,11 +163,13 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         {
             transaction.StopSpeculating();
         }
+        else if (commit.Results[0].Outcome == Outcome.Conflict)
+        {
+            transaction.OnCommitRejected();
+        }
         else if (commit.IsDone)
         {
             transaction.OnAbortedByOwner();
-            if (transaction.UsesLog)
-                transaction.OnCommitRejected();
         }
     }
 

@@ -107,7 +107,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             );
 
     /// <summary>Ends the transaction with the given result and without any write. Call it only during the evaluation.</summary>
-    /// <remarks>A result other than a refusal depends on the keys, so it takes effect only after they have been checked.</remarks>
+    /// <remarks>A result other than a refusal takes effect only after the keys have been checked.</remarks>
     public void Abort(in OperationResult result)
     {
         if (_isChecked || result.Kind == ResultKind.Refused)
@@ -146,7 +146,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             {
                 var startMs = context.NowMs;
                 yield return phase;
-                if (phase.Requests is [var (key, _), ..] && TransactionKeys.IsSlot(key.Span) && phase.IsDone)
+                var isSlotWrite = phase.Requests is [var (key, _), ..] && TransactionKeys.IsSlot(key.Span);
+                if (isSlotWrite && phase.Results is [{ Kind: ResultKind.Done, IsThrottled: false }, ..])
                     context.OnWriteCompleted(context.NowMs - startMs);
                 AddSilentCells(phase);
             }
@@ -262,10 +263,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             return;
         if (part.Lock is null)
             slot.LastAttempt = Rules.GetNextAttempt(slot.LastAttempt);
-        var lockTimeoutMs = Math.Min(
-            LockTimeoutMs + (_keys.Count / KeysPerTimeoutMs),
-            TransactionLock.MaxTimeoutMs
-        );
+        var lockTimeoutMs = Math.Min(LockTimeoutMs + (_keys.Count / KeysPerTimeoutMs), TransactionLock.MaxTimeoutMs);
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
     }
 
@@ -305,7 +303,11 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             OnRead(unread, read);
         }
         UsesLog = _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: true });
-        if (!HasFailed && UsesLog && (_parts.Count > 1 || _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: false })))
+        if (
+            !HasFailed
+            && UsesLog
+            && (_parts.Count > 1 || _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: false }))
+        )
             StopSpeculating();
         _isChecked = !UsesLog || NeedsSnapshot;
         // A transaction on one key takes effect at its replicated lock, and so needs no check.
@@ -330,7 +332,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     {
         var isSpeculative = _maySpeculate && _parts.Count == 1;
         var peek = TransactionStep.CreatePeek(waitPriority, isSpeculative);
-        var locks = _parts.ConvertAll(part => part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority, isSpeculative));
+        var locks = _parts.ConvertAll(part =>
+            part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority, isSpeculative)
+        );
         var requests = Array.ConvertAll(toRead, key =>
             (key.Key, key.NeedsLock ? locks[_parts.IndexOf(GetPart(key.Part))]! : peek)
         );

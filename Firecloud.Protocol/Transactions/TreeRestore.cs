@@ -68,7 +68,10 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     // that later finds the list empty also sees the outcome of the attempt.
     private IEnumerable<Phase> Verify(Transaction transaction, RunningBackup registration)
     {
-        var list = new Phase([(context.GetBackupList(key), Operation.Get)], transaction.RemainingUntilCommitMs) { IsUrgent = true };
+        var list = new Phase([(context.GetBackupList(key), Operation.Get)], transaction.RemainingUntilCommitMs)
+        {
+            IsUrgent = true,
+        };
         yield return list;
         if (!transaction.HasSucceeded(list.Results[0], key))
             yield break;

@@ -147,7 +147,7 @@ internal static class GatewayCodec
         var requests = new CompletedRequest[count];
         for (var i = 0; i < requests.Length; i++)
         {
-            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Pull);
+            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Commit);
             var result = (ResultKind)reader.ReadEnum((byte)ResultKind.Unknown);
             var reason =
                 result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied) : default;
@@ -332,7 +332,8 @@ internal static class GatewayCodec
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
-            : kind is >= OperationKind.Lock and <= OperationKind.Finish ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
+            : kind is >= OperationKind.Lock and <= OperationKind.Finish
+                ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
             : ReadOperation(ref reader, kind, flags, value, out validationError);
         if (valueKind != ValueKind.String)
         {
@@ -361,14 +362,18 @@ internal static class GatewayCodec
             Kind = kind,
             ReturnsOld = (flags & ReturnsOld) != 0 && kind is OperationKind.Put or OperationKind.Delete,
             IsBulk = (flags & IsBulk) != 0 && kind is OperationKind.Put or OperationKind.Delete,
-            FreesSpace = (flags & FreesSpace) != 0 && kind is OperationKind.Put or OperationKind.CompareVersionAndSet or OperationKind.Commit,
+            FreesSpace =
+                (flags & FreesSpace) != 0
+                && kind is OperationKind.Put or OperationKind.CompareVersionAndSet or OperationKind.Commit,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,
             IsLease = (flags & IsLease) != 0 && hasExpiry,
             ExpiresAt = hasExpiry ? reader.ReadSigned() : 0,
             Expected = kind == OperationKind.CompareAndSet ? reader.ReadOptionalBytes() : null,
-            ExpectedVersion = kind is OperationKind.CompareVersionAndSet or OperationKind.Commit ? ReadExpectedVersion(ref reader) : RecordVersion.None,
+            ExpectedVersion = kind is OperationKind.CompareVersionAndSet or OperationKind.Commit
+                ? ReadExpectedVersion(ref reader)
+                : RecordVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
         validationError =

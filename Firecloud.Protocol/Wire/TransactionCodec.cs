@@ -26,14 +26,24 @@ internal static class TransactionCodec
         }
     }
 
-    public static Operation Read(ref ByteReader reader, OperationKind kind, bool isSpeculative, byte[]? value, out string? validationError)
+    public static Operation Read(
+        ref ByteReader reader,
+        OperationKind kind,
+        bool isSpeculative,
+        byte[]? value,
+        out string? validationError
+    )
     {
         var operation = kind switch
         {
             OperationKind.Check => TransactionStep.CreateCheck(reader.TryReadVersion(out var version) ? version : default),
             OperationKind.Finish => ReadFinish(ref reader, value),
             OperationKind.Peek => TransactionStep.CreatePeek(reader.ReadSigned(), isSpeculative),
-            _ => TransactionStep.CreateLock(waitPriority: reader.ReadSigned(), transactionLock: TransactionLock.Read(ref reader), isSpeculative: isSpeculative),
+            _ => TransactionStep.CreateLock(
+                waitPriority: reader.ReadSigned(),
+                transactionLock: TransactionLock.Read(ref reader),
+                isSpeculative: isSpeculative
+            ),
         };
         validationError = operation.ValidationError;
         return operation;

@@ -23,6 +23,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         Assert.Equal("v", Make.Text(accept.Record!.Value));
         Client.ExpectNoMsg();
@@ -40,6 +41,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         RespondOk(accept, from: [1, 2]); // The write now has 2 of the 3 required votes.
@@ -55,6 +57,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         RespondOk(accept, from: [1, 1, 1]);
@@ -117,18 +120,19 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [0, 1, 2, 3]);
         ExpectResult(ResultKind.Done);
 
         Submit(Operation.Get);
-        var confirm = ExpectRequest(ReplicaOperation.Confirm, at: [Master, 1]);
+        var confirm = ExpectRequest(ReplicaOperation.Confirm, at: [Master, 3]);
         Assert.Equal(accept.Ballot, confirm.Ballot);
 
         RespondOk(confirm, from: [Master]);
         Client.ExpectNoMsg();
 
-        RespondOk(confirm, from: [1]);
+        RespondOk(confirm, from: [3]);
         Assert.Equal("v", Make.Text(ExpectResult(ResultKind.Done).Value));
     }
 
@@ -143,6 +147,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         // There is no election. A node takes over a shard by sending a request with a higher ballot.
         SetReachable(1, 2, 3);
+        CompleteTakeover();
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
         Assert.Equal((MasterBallot.Round + 1, 1), (prepare.Ballot.Round, prepare.Ballot.Node));
 
@@ -170,6 +175,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
             request.Operation.Decide(Record.None)
         );
         SetReachable(1, 2, 3);
+        CompleteTakeover();
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
         RespondWith(Record.None, prepare, from: [1, 3]);
         RespondWith(incremented, prepare, from: [2]);
@@ -188,6 +194,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         var promised = Make.Ballot(round: 7, node: 2);
@@ -197,6 +204,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var claim = Assert.Single(Coordinators[2].ExpectMsg<HandOverBatch>().Claims);
         ExpectNoMsgAt(Replicas);
         SendRemote(new HandOverBatch(2, [], [claim.Shard]), Coordinators[2]);
+        CompleteTakeover();
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
         Assert.True(prepare.Ballot > promised);
 
@@ -210,6 +218,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [Master]);
 
@@ -260,15 +269,16 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var increment = Make.Request(number: 1, Operation.Increment(1));
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 1, [increment]), Client);
         increment = increment with { FirstAttemptBallot = ExpectReply(ReplyStatus.BallotMismatch).Ballot };
+        CompleteTakeover();
 
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 2, [increment]), Client);
-        RespondWith(Record.None, ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]), from: [Master, 1]);
+        RespondWith(Record.None, ExpectRequest(ReplicaOperation.Prepare, at: [Master, 3]), from: [Master, 3]);
         RespondOk(ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]), from: [0, 1, 2, 3]);
         Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
 
         // The response is lost and the client retries. The owner only confirms its ballot and sends no second Accept.
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 3, [increment with { Attempt = 2 }]), Client);
-        RespondOk(ExpectRequest(ReplicaOperation.Confirm, at: [Master, 2]), from: [Master, 2]);
+        RespondOk(ExpectRequest(ReplicaOperation.Confirm, at: [Master, 1]), from: [Master, 1]);
         Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
         ExpectNoMsgAt(Replicas);
     }
@@ -278,6 +288,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"), timeoutMs: 200);
+        CompleteTakeover();
         ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         Advance(milliseconds: 199);
@@ -334,10 +345,12 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
+        CompleteTakeover();
         var oldAccept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
-        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
+        CompleteTakeover();
+        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 3]);
         Assert.Equal((1u, 2u), (oldAccept.Ballot.Epoch, prepare.Ballot.Epoch));
 
         RespondOk(oldAccept, from: [0, 1, 2, 3]);
@@ -345,7 +358,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         // The responses to the Prepare show that a quorum of the new epoch already stores the value, so the coordinator does not
         // write it again.
-        RespondWith(oldAccept.Record!, prepare, from: [Master, 1]);
+        RespondWith(oldAccept.Record!, prepare, from: [Master, 3]);
         Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
         ExpectNoMsgAt(Replicas);
     }
@@ -358,6 +371,32 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
     private void AnnounceMasterAsOwner() =>
         SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, RecordVersion.None)]), Coordinators[Master]);
+
+    // A new owner reads the commit log and confirms its ballot, and then confirms the log ballot.
+    private void CompleteTakeover()
+    {
+        for (var round = 0; round < 2; round++)
+        {
+            var requests = Replicas.Select(replica => replica.TakeAll<ReplicaRequest>()).ToList();
+            for (var member = 0; member < MemberCount; member++)
+            {
+                foreach (var item in requests[member].SelectMany(request => request.Items))
+                    RespondToTakeover(item, member);
+            }
+        }
+    }
+
+    private void RespondToTakeover(ReplicaItem item, int member)
+    {
+        if (item.Operation == ReplicaOperation.Confirm)
+        {
+            RespondOk(item, from: [member]);
+            return;
+        }
+        Assert.Equal(ReplicaOperation.Prepare, item.Operation);
+        Assert.Contains(item.Key, LogSlots.Keys);
+        RespondWith(Record.None, item, from: [member]);
+    }
 
     // Asserts that each listed replica received the same single request, and that the other replicas received none.
     private ReplicaItem ExpectRequest(ReplicaOperation kind, int[] at)

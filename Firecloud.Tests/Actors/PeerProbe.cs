@@ -24,5 +24,15 @@ internal sealed class PeerProbe(TestProbe probe, Func<object, object> decode)
         Assert.True(next == Marker, $"{Ref.Path.Name} expected no message but received {next}.");
     }
 
+    /// <summary>Returns the messages that have been sent to the probe so far.</summary>
+    public List<T> TakeAll<T>()
+    {
+        List<T> messages = [];
+        Ref.Tell(Marker, ActorRefs.NoSender);
+        while (Next($"{Ref.Path.Name} expected its marker.") is var next && next != Marker)
+            messages.Add(Assert.IsAssignableFrom<T>(next));
+        return messages;
+    }
+
     private object Next(string hint) => decode(probe.ExpectMsg<object>(hint: hint));
 }

@@ -37,7 +37,9 @@ public sealed class ClusterSnapshotTests
 
         void Log(int slot, ulong sequence, params (string Key, string? Value)[] writes)
         {
-            var value = LogCodec.Encode([.. writes.Select(write => (new Key(write.Key), StoreFixture.Value(sequence, write.Value)))]);
+            var value = LogCodec.Encode([
+                .. writes.Select(write => (new Key(write.Key), StoreFixture.Value(sequence, write.Value))),
+            ]);
             StoreFixture.Put(store, LogSlots.Keys[slot], new Record { Version = Make.Version(1, 9), Value = value });
         }
     }

@@ -173,6 +173,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
     public async Task Throttled_write_waits_after_its_commit_and_succeeds_even_if_it_is_then_cancelled()
     {
         var store = await CreateStoreAsync();
+        store.ReplicatesLocks = true;
         using var cancellation = new CancellationTokenSource();
         var held = store.Hold(request =>
         {
@@ -282,6 +283,9 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
 
         public int Commits => _commits;
 
+        /// <summary>Gets or sets a value indicating whether transactions avoid the commit log, as with several cells.</summary>
+        public bool ReplicatesLocks { get; set; }
+
         public int DirectEdits { get; private set; }
 
         public CellView? Cells => inner.Cells;
@@ -310,6 +314,8 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
 
         public void Submit(IReadOnlyList<PendingRequest> requests)
         {
+            foreach (var request in requests.Where(request => ReplicatesLocks && request.Operation.Step is not null))
+                request.Operation = request.Operation with { Step = request.Operation.Step! with { IsSpeculative = false } };
             Interlocked.Add(ref _commits, requests.Count(IsCommit));
             if (!requests.Any(_holds) || !_held.TrySetResult(() => inner.Submit(requests)))
                 inner.Submit(requests);

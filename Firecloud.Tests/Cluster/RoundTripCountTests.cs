@@ -27,7 +27,9 @@ public sealed class RoundTripCountTests
         // The shard has no owner yet.
         Assert.Equal(Cost(at: 2, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(2, "a")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "b")));
-        Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "c", "v")));
+
+        // A takeover reads the commit log and confirms the log ballot before the first write.
+        Assert.Equal(Cost(at: 0, 3 * OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "c", "v")));
 
         // Node 0 now owns the shard. A plain put on node 0 and a read on any node each take one round trip to the replicas.
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "d", "v")));

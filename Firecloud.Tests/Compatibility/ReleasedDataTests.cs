@@ -242,10 +242,7 @@ public sealed class ReleasedDataTests : IDisposable
         {
             var id = new TransactionId(new UInt128((ulong)key.ShardHash << 32, slotNumber), Attempt: 1);
             var (created, locked) = (GetVersion(key, slotNumber * 10), GetVersion(key, slotNumber * 10 + 1));
-            var commit = new CommitRecord(
-                1,
-                [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)]
-            );
+            var commit = new CommitRecord(1, [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)]);
             Write(
                 store,
                 key,

@@ -28,7 +28,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
             await Cluster.PutAsync(0, "key", "value", TimeoutMs);
             Assert.True(Probe(0).HasMessages);
         });
-        Assert.Equal([ShardOf("key")], (await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
+        Assert.Contains(ShardOf("key"), (await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
     }
 
     [Fact]

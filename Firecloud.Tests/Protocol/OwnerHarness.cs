@@ -71,7 +71,13 @@ internal class OwnerHarness
 
     private readonly List<ReplicaItem>[] _pendingItems;
 
-    public OwnerHarness(ReplicaSet? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null, Configuration? configuration = null)
+    public OwnerHarness(
+        ReplicaSet? replicas = null,
+        int self = 0,
+        ProposerLimits? limits = null,
+        ulong? boot = null,
+        Configuration? configuration = null
+    )
     {
         Replicas = replicas ?? new ReplicaSet();
         Proposer = new Proposer(configuration ?? Replicas.Configuration, self, boot ?? (ulong)(100 + self), limits ?? Limits);

@@ -63,6 +63,9 @@ internal sealed class VirtualTimeCluster
     /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>
     public int ResponseDelayMs { get; set; }
 
+    /// <summary>Gets or sets the time that a replica takes to sync a batch with Accept requests, in milliseconds.</summary>
+    public int SyncMs { get; set; }
+
     /// <summary>Gets the additional time that each replica takes to respond, in milliseconds.</summary>
     public int[] ExtraResponseDelayMs { get; } = new int[Votes.MaxMembers];
 
@@ -101,6 +104,15 @@ internal sealed class VirtualTimeCluster
         Nodes[nodeIndex].Submit(call);
         Flush(nodeIndex);
         return call;
+    }
+
+    /// <summary>Submits several operations in one batch through the gateway of the given node.</summary>
+    public List<TimedCall> CallAll(int nodeIndex, IEnumerable<(Key Key, Operation Operation)> requests)
+    {
+        List<TimedCall> calls = [.. requests.Select(request => new TimedCall(this, request.Key, request.Operation, 5000))];
+        calls.ForEach(Nodes[nodeIndex].Submit);
+        Flush(nodeIndex);
+        return calls;
     }
 
     /// <summary>Sends a handcrafted request batch from an untrusted client. The replies are discarded.</summary>
@@ -175,7 +187,7 @@ internal sealed class VirtualTimeCluster
             if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
                 return;
             var accepts = request.Items.Count(item => item.Operation == ReplicaOperation.Accept);
-            _busyUntilMs[to] = Math.Max(_busyUntilMs[to], NowMs) + (accepts * MsPerAccept[to]);
+            _busyUntilMs[to] = Math.Max(_busyUntilMs[to], NowMs) + (accepts * MsPerAccept[to]) + (accepts > 0 ? SyncMs : 0);
             Schedule(ResponseDelayMs + ExtraResponseDelayMs[to] + (int)(_busyUntilMs[to] - NowMs), () =>
                 Send(to, from, () => Nodes[from].Proposer.OnResponse(response))
             );

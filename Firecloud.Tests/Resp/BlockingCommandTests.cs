@@ -235,9 +235,11 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await using (var worker = await cluster.ConnectAsync(1))
         {
             await worker.SendAsync(Encoding.ASCII.GetBytes($"{pop} queue 0\r\n"));
+            await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.Session.LastCommand == pop.ToLowerInvariant()));
             await cluster.UntilAsync(1, status => status.Counters["requestsPending"] > 0);
         }
-        await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.HasInputEnded));
+        // A command that has only read so far ends with its connection.
+        await UntilAsync(() => cluster.Resp(1).ClientCount == 1 || cluster.Resp(1).Clients.Any(client => client.HasInputEnded));
 
         await cluster.PartitionAsync([1], [0, 2], heal: true);
         await UntilAsync(() => cluster.Resp(1).ClientCount == 1);

@@ -15,7 +15,8 @@ public sealed class PatchedMutantTests
     public static TheoryData<string> Simulated =>
         [.. Mutant.All.Where(m => m.IsPatched && m.UnitTest is null).Select(m => m.Name)];
 
-    public static TheoryData<string> UnitTested => [.. Mutant.All.Where(m => m.IsPatched && m.UnitTest is not null).Select(m => m.Name)];
+    public static TheoryData<string> UnitTested =>
+        [.. Mutant.All.Where(m => m.IsPatched && m.UnitTest is not null).Select(m => m.Name)];
 
     [Fact]
     public void Every_mutation_patch_applies_to_the_source_code()

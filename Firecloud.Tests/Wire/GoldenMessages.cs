@@ -78,7 +78,7 @@ internal static class GoldenMessages
                     new(ReplicaStatus.TooOld, 5),
                 ]
             ),
-            "0102 0000000000000000 0301 0102030405060708 000100C80105010102027F01AC0202 0102030405060708 0501AC0202 "
+            "0102 0000000000000000 0301 0102030405060708 000100C801 00 05010102027F01AC0202 0102030405060708 0501AC0202 "
                 + "0102030405060708 0402AABB0601CC01AC0202 0102030405060708 030281 1112131415161718 09050303 "
                 + "1112131415161718 09010100 0102030405060708 070001AC0202 0102030405060708 050203000000030401AC0202 "
                 + "0102030405060708 0405"
@@ -92,7 +92,7 @@ internal static class GoldenMessages
                 new CrashVector([0, 0, 0, 0]),
                 [ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true).WithoutValue(), default)]
             ),
-            "0102 0000000000000000 0301 0102030405060708 000000000102024101AC0202 0102030405060708 0500"
+            "0102 0000000000000000 0301 0102030405060708 00000000 00 0102024101AC0202 0102030405060708 0500"
         ),
         (
             "replica response: hash with a previous hash",
@@ -103,7 +103,7 @@ internal static class GoldenMessages
                 new CrashVector([0, 0, 0, 0]),
                 [ReplicaResponseItem.WithRecord(2, new StoredRecord(HashRecord, IsUnaccepted: false), default)]
             ),
-            "0102 0000000000000000 0301 0102030405060708 00000000010202B901AC0202 0102030405060708 05 09 01AA 01BB 0000 00"
+            "0102 0000000000000000 0301 0102030405060708 00000000 00 010202B901AC0202 0102030405060708 05 09 01AA 01BB 0000 00"
         ),
         (
             "put of a hash",

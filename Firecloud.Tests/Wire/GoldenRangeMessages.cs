@@ -81,7 +81,7 @@ internal static class GoldenRangeMessages
             (
                 "range page: rewritten record",
                 new RangePage(2, 1, 7, new CrashVector(4), [new(key, version, default, true, true, 0, null)], false),
-                $"012C 0000000000000000 02 01 0700000000000000 00000000 00 01 02676F0E{Version}00 00 00 00 00 0000000000000000"
+                $"012C 0000000000000000 02 01 0700000000000000 00000000 00 01 02676F0E{Version}00 00 00 00 00 0000000000000000 00"
             ),
             (
                 "range page",
@@ -89,7 +89,7 @@ internal static class GoldenRangeMessages
                 {
                     Totals = new(3, 2, 1, 9),
                 },
-                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 01 02676F06{Version} 00 06 04 02 0900000000000000"
+                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 01 02676F06{Version} 00 06 04 02 0900000000000000 00"
             ),
         ];
 }

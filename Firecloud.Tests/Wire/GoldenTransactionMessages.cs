@@ -33,6 +33,8 @@ internal static class GoldenTransactionMessages
         [
             ("lock", Batch(TransactionStep.CreateLock(requested, 4)), $"{Requests} 08 02 00 08 {Id} {Version} 08 FA01 00 00"),
             ("peek", Batch(TransactionStep.CreatePeek(4)), $"{Requests} 09 02 00 08"),
+            ("peek: speculative", Batch(TransactionStep.CreatePeek(4, isSpeculative: true)), $"{Requests} 09 06 00 08"),
+            ("commit", Batch(TransactionStep.CreateCommit(version, [0xAA])), $"{Requests} 0D 00 02AA {Version}"),
             ("check", Batch(TransactionStep.CreateCheck(version)), $"{Requests} 0A 00 00 {Version}"),
             ("finish: unlock", Batch(TransactionStep.CreateFinish(id, null)), $"{Requests} 0B 00 00 {Id} 00 00"),
             ("finish: write a lease", Batch(TransactionStep.CreateFinish(id, write)), $"{Requests} 0B 00 02AA {Id} 01 1105"),

@@ -22,8 +22,12 @@ internal static class RandomTransactions
     public static Operation NextOperation(Random random, RecordVersion version) =>
         random.Next(6) switch
         {
-            0 => TransactionStep.CreateLock(NextLock(random, version), random.NextInt64(long.MinValue, long.MaxValue)),
-            1 => TransactionStep.CreatePeek(random.NextInt64(long.MinValue, long.MaxValue)),
+            0 => TransactionStep.CreateLock(
+                NextLock(random, version),
+                random.NextInt64(long.MinValue, long.MaxValue),
+                random.Next(2) == 0
+            ),
+            1 => TransactionStep.CreatePeek(random.NextInt64(long.MinValue, long.MaxValue), random.Next(2) == 0),
             2 => TransactionStep.CreateCheck(version),
             3 => TransactionStep.CreateFinish(NextId(random), null),
             4 => TransactionStep.CreateFinish(NextId(random), new(default, default, null, ValueKind.String, 0, 0)),

@@ -2,6 +2,7 @@
 // that command-line options define.
 using System.Globalization;
 using Firecloud.Simulator.ModelChecker;
+using Firecloud.Simulator.ModelChecker.CommitLog;
 using Firecloud.Simulator.ModelChecker.HandOver;
 
 namespace Firecloud.Simulator;
@@ -12,6 +13,7 @@ internal static class ModelCheckerProgram
         usage: scripts/sim.sh --model-check                   check the small scopes that every build checks
                scripts/sim.sh --model-check NAME …            check scopes defined in ModelChecker/Scopes.cs; 'large' selects all slow scopes
                scripts/sim.sh --model-check moves             check the move of a shard; 'large-moves' or the names in HandOverScope.cs select other scopes
+               scripts/sim.sh --model-check log               check the commit log with three ballots; 'large-log' has four
                scripts/sim.sh --model-check --calls … …       check a custom scope, defined by these options:
         """;
 
@@ -52,6 +54,11 @@ internal static class ModelCheckerProgram
             }
             if (names.Count > 0 && flags.Count > 0)
                 throw new ArgumentException($"Option {flags[0]} defines a custom scope and cannot be combined with scope names.");
+            if (names is ["log" or "large-log"])
+            {
+                var space = new LogStateSpace(names[0] == "log" ? 3 : 4, Enum.Parse<LogMutant>(mutant ?? nameof(LogMutant.None)));
+                return CheckScope(names[0], space, limits);
+            }
             if (HandOverScope.Resolve(names) is { } moves)
             {
                 var moveRules = HandOverMutant.Create(mutant);

@@ -27,7 +27,8 @@ internal sealed class HandOverTable(ProposerContext context)
     public bool Contains(int shard) => _byShard.Count > 0 && _byShard.ContainsKey(GetGoverning(shard));
 
     /// <summary>Holds a request until the hand-over of its shard has ended.</summary>
-    public void Hold(int shard, Request request, IRequestOrigin origin) => _byShard[GetGoverning(shard)].Held.Add(new(request, origin));
+    public void Hold(int shard, Request request, IRequestOrigin origin) =>
+        _byShard[GetGoverning(shard)].Held.Add(new(request, origin));
 
     /// <summary>Claims a shard that this coordinator does not own.</summary>
     /// <returns>False if no responding member holds the shard, so that the coordinator may take it immediately.</returns>
@@ -139,7 +140,8 @@ internal sealed class HandOverTable(ProposerContext context)
     // With a commit log, all shards are handed over together.
     private int GetGoverning(int shard) => context.Log is null ? shard : LogSlots.Shard;
 
-    private bool IsWriting(ShardOwner owner) => (context.Log?.HasUndecidedWrites ?? owner.HasUndecidedWrites) || context.ContendedKeys.IsSaving(owner);
+    private bool IsWriting(ShardOwner owner) =>
+        (context.Log?.HasUndecidedWrites ?? owner.HasUndecidedWrites) || context.ContendedKeys.IsSaving(owner);
 
     private HandOver GetOrAdd(ShardOwner owner)
     {

@@ -65,7 +65,11 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             if (logged is not null && newest.Modified < logged.Version)
                 Load(state, logged, isDecided: false);
             else
-                Load(state, newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)), isDecided);
+                Load(
+                    state,
+                    newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)),
+                    isDecided
+                );
         }
         owner.OnLoaded(state, call.Initiator);
     }

@@ -84,8 +84,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public int CommittingReaders { get; set; }
 
     /// <summary>
-    /// Gets or sets the key's latest record in the commit log, until a quorum has accepted it. While the key is being loaded, this
-    /// is the record to replay.
+    /// Gets or sets the key's latest record in the commit log, until a quorum has accepted it. While the key is being loaded,
+    /// this is the record to replay.
     /// </summary>
     public Record? Logged { get; set; }
 
@@ -127,7 +127,12 @@ internal sealed class KeyState(Key key, KeyCache cache)
 
     /// <summary>Gets a value indicating whether a Prepare call, a request, a commit or a reply is pending for the key.</summary>
     public bool HasWaitingRequests =>
-        PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0 || LockQueue is not null || IsCommitting || CommittingReaders > 0;
+        PendingPrepare is not null
+        || _waiting is { Count: > 0 }
+        || DeferredReplies.Count > 0
+        || LockQueue is not null
+        || IsCommitting
+        || CommittingReaders > 0;
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
-/// <summary>A Commit request on its way through the commit log. It holds its keys from the validation until it is chosen.</summary>
+/// <summary>A Commit request, which holds its keys from its validation until its log slot is chosen.</summary>
 /// <param name="context">The state that all shard owners share.</param>
 /// <param name="slotOwner">The state of the commit slot's shard.</param>
 /// <param name="slot">The state of the client's commit slot.</param>
@@ -23,16 +23,19 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Gets an upper bound on the encoded size of <see cref="Writes"/>, in bytes.</summary>
     public long SizeInBytes { get; private set; }
 
-    /// <summary>Holds the keys and creates the writes if no key has changed. Otherwise, responds that nothing was written.</summary>
+    /// <summary>Holds the keys and creates the writes, or else responds that nothing was written.</summary>
     public bool TryValidate(CommitLog log)
     {
-        var isValid = log.AcceptsCommits && _commit is { Leader: null } && TryHoldSlot() && TryHoldKeys(log, _commit);
         var maxBytes = new SizeLimits(0, context.Limits.MaxValueBytes).MaxCommitBytes;
-        if (isValid && SizeInBytes <= maxBytes)
+        var outcome =
+            _commit is not { Leader: null } || !TryHoldSlot() ? Outcome.NotMatched
+            : !log.AcceptsCommits || !TryHoldKeys(log, _commit) ? Outcome.Conflict
+            : SizeInBytes > maxBytes ? Outcome.TooLarge
+            : Outcome.Applied;
+        if (outcome == Outcome.Applied)
             return true;
         Release(removesLocks: false);
         context.TransactionCounters.Conflicts++;
-        var outcome = isValid ? Outcome.TooLarge : Outcome.NotMatched;
         context.Outbox.Reply(pending.Origin, slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen, outcome));
         return false;
     }
@@ -62,7 +65,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     }
 
     /// <summary>Responds that this node has lost the log.</summary>
-    public void Abandon(ReplyStatus status) => context.Outbox.Reply(pending.Origin, slotOwner.Replies.NotExecuted(pending.Request, status));
+    public void Abandon(ReplyStatus status) =>
+        context.Outbox.Reply(pending.Origin, slotOwner.Replies.NotExecuted(pending.Request, status));
 
     // Any write since the request arrived fails it, because a retry may have stored its failure.
     private bool TryHoldSlot()
@@ -84,7 +88,11 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             var owner = log.GetOwner(write.Key);
             if (FindUnchanged(owner, write.Key, write.Version) is not { } state || !HasLock(state, write.Version))
                 return false;
-            var decision = Decision.Write(write.Value, write.ExpiresAt, false) with { ValueKind = write.ValueKind, LeaseMs = write.LeaseMs };
+            var decision = Decision.Write(write.Value, write.ExpiresAt, false) with
+            {
+                ValueKind = write.ValueKind,
+                LeaseMs = write.LeaseMs,
+            };
             Hold(owner, state, write.Version, state.MemoryLock!.Request, decision);
         }
         foreach (var (key, version) in commit.Reads)
@@ -102,11 +110,14 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     }
 
     private KeyState? FindUnchanged(ShardOwner owner, Key key, RecordVersion readVersion) =>
-        owner.IsOpen && owner.FindLoaded(key) is { IsCommitting: false } state && context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)
+        owner.IsOpen
+        && owner.FindLoaded(key) is { IsCommitting: false } state
+        && context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)
             ? state
             : null;
 
-    private bool HasLock(KeyState state, RecordVersion version) => IsLockedByThis(state) && state.MemoryLock!.Lock.Version == version;
+    private bool HasLock(KeyState state, RecordVersion version) =>
+        IsLockedByThis(state) && state.MemoryLock!.Lock.Version == version;
 
     private bool IsLockedByThis(KeyState state) =>
         state.MemoryLock?.Lock.Id == new TransactionId(TransactionKeys.GetSlotName(slot.Key), _commit!.Attempt);
@@ -140,7 +151,14 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     {
         if (record is { Value: not null, ExpiresAt: 0, ValueKind: ValueKind.String })
             return 0;
-        var write = new TransactionWrite(state.Key, record.Version, record.Value, record.ValueKind, record.ExpiresAt, record.LeaseMs);
+        var write = new TransactionWrite(
+            state.Key,
+            record.Version,
+            record.Value,
+            record.ValueKind,
+            record.ExpiresAt,
+            record.LeaseMs
+        );
         var finish = pending.Request with { Key = state.Key, Operation = TransactionStep.CreateFinish(default, write) };
         return context.Throttle(finish, state.Latest, record);
     }

@@ -46,7 +46,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Gets a value indicating whether this node owns the shard and has replayed the commit log for it.</summary>
     public bool IsOpen { get; private set; }
 
-    /// <summary>Gets the shard whose ballot determines the owner of this one. That is the commit log's, if there is a log.</summary>
+    /// <summary>Gets the shard whose ballot determines the owner: that of the commit log, or else this one.</summary>
     public ShardOwner Governing => context.Log?.Owner ?? this;
 
     /// <summary>Gets a value indicating whether the requests that the takeover interrupted may still be retried.</summary>
@@ -470,9 +470,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var latest = state.Latest!;
         // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
         // replaced with a tombstone below.
-        var effective = IsExpired(state)
-            ? context.Rules.Expiration.AsExpired(latest)
-            : latest;
+        var effective = IsExpired(state) ? context.Rules.Expiration.AsExpired(latest) : latest;
         var decision = Decide(request.Operation, effective) with
         {
             RenewsLock = LockOperations.IsRenewal(request.Key, request.Operation),
@@ -571,7 +569,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         StartAccept(state, record, pendingOperation, decision).DelayMs = delayMs;
     }
 
-    /// <summary>Starts the write of a record that is chosen in the commit log, and that requests may therefore read now.</summary>
+    /// <summary>Starts the write of a record that is chosen in the commit log. Requests may read it immediately.</summary>
     /// <param name="state">The state of the key.</param>
     /// <param name="record">The record.</param>
     /// <param name="request">The request that has the record's last deduplication entry.</param>

@@ -55,7 +55,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Check(KeyState state, PendingOperation pending, bool confirmed)
     {
         // A commit that is being logged may already be visible in a shard that has a new owner.
-        var passes = !state.IsCommitting && context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
+        var passes =
+            !state.IsCommitting
+            && context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
         if (!passes)
             context.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(

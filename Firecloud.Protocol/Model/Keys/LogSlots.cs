@@ -10,12 +10,14 @@ internal static class LogSlots
 
     private static readonly Key Prefix = ReservedKeys.CreateInShard(Shard, "log"u8);
 
-    public static IReadOnlyList<Key> Keys { get; } = [.. Enumerable.Range(0, Count).Select(i => new Key([.. Prefix.Span, (byte)i]))];
+    public static IReadOnlyList<Key> Keys { get; } =
+    [.. Enumerable.Range(0, Count).Select(i => new Key([.. Prefix.Span, (byte)i]))];
 
     /// <summary>Gets the interval that contains all log slots.</summary>
     public static KeyInterval Interval { get; } = KeyInterval.ForPrefix(Prefix.Bytes);
 
-    public static bool Contains(Key key) => key.Length == Prefix.Length + 1 && key.Span.StartsWith(Prefix.Span) && GetIndex(key) < Count;
+    public static bool Contains(Key key) =>
+        key.Length == Prefix.Length + 1 && key.Span.StartsWith(Prefix.Span) && GetIndex(key) < Count;
 
     public static int GetIndex(Key slot) => slot.Span[^1];
 }

@@ -20,10 +20,15 @@ internal readonly record struct RangeOrder(bool IsReverse, bool IsByLeaf, int Sh
     /// <summary>Returns the part of an interval that follows a key in this order, or null if that part is empty.</summary>
     public KeyInterval? After(KeyInterval interval, Key key) => interval.After(GetPosition(key), IsReverse);
 
-    /// <summary>Merges additional items into a sequence that is in this order. They replace the items with the same keys.</summary>
-    public IEnumerable<(Key Key, T Value)> Overlay<T>(IEnumerable<(Key Key, T Value)> items, IEnumerable<(Key Key, T Value)> additions)
+    /// <summary>Merges further items into an ordered sequence. They replace the items with the same keys.</summary>
+    public IEnumerable<(Key Key, T Value)> Overlay<T>(
+        IEnumerable<(Key Key, T Value)> items,
+        IEnumerable<(Key Key, T Value)> additions
+    )
     {
-        var pending = new Queue<(Key Key, T Value)>(additions.DistinctBy(item => item.Key).OrderBy(item => item.Key, Comparer<Key>.Create(Compare)));
+        var pending = new Queue<(Key Key, T Value)>(
+            additions.DistinctBy(item => item.Key).OrderBy(item => item.Key, Comparer<Key>.Create(Compare))
+        );
         foreach (var item in items)
         {
             while (pending.TryPeek(out var next) && Compare(next.Key, item.Key) < 0)

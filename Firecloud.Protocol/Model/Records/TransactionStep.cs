@@ -49,7 +49,12 @@ internal sealed record TransactionStep
         {
             Kind = OperationKind.Lock,
             ReturnsExpiry = true,
-            Step = new TransactionStep { Lock = transactionLock, WaitPriority = waitPriority, IsSpeculative = isSpeculative },
+            Step = new TransactionStep
+            {
+                Lock = transactionLock,
+                WaitPriority = waitPriority,
+                IsSpeculative = isSpeculative,
+            },
         };
 
     /// <summary>
@@ -70,12 +75,17 @@ internal sealed record TransactionStep
 
     /// <summary>
     /// Creates the operation on a commit slot that validates an attempt's speculative reads, and logs its writes. The outcome is
-    /// NotMatched if the validation fails, and TooLarge if the writes do not fit into a log slot.
+    /// NotMatched if the slot has changed, Conflict if a key has, and TooLarge if the writes do not fit into a log slot.
     /// </summary>
     /// <param name="slotVersion">The version that the commit slot must have.</param>
     /// <param name="commit">The encoded commit record.</param>
     public static Operation CreateCommit(RecordVersion slotVersion, byte[] commit) =>
-        new() { Kind = OperationKind.Commit, ExpectedVersion = slotVersion, Value = commit };
+        new()
+        {
+            Kind = OperationKind.Commit,
+            ExpectedVersion = slotVersion,
+            Value = commit,
+        };
 
     /// <summary>
     /// Creates an operation that removes a transaction attempt's lock, if the key still has it, and applies the write.

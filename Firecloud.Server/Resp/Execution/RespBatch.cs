@@ -256,7 +256,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     // have not run.
     private async ValueTask<List<CommandCall>> SendInSequenceAsync()
     {
-        var usesTransaction = _calls.Count > MaxShortSequence || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
+        var usesTransaction =
+            _calls.Count > MaxShortSequence || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
         if (usesTransaction)
             return _calls;
         _calls.ForEach(AddDirect);

@@ -13,12 +13,12 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
 {
     private const int SmallReadBytes = 2048;
     private const int LargeReadBytes = 16 * 1024;
-    private const int MaxBytesPerFlush = 64 * 1024;
 
     private readonly EventLoop _loop;
     private readonly Pipe _input;
     private readonly SocketWriter _output;
     private readonly CancellationTokenSource _inputEnded = new();
+    private readonly int _maxBytesPerFlush;
     private int _watchId;
     private int _isClosing;
 
@@ -33,6 +33,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         Socket = socket;
         _loop = loop;
         _input = new Pipe(inputOptions);
+        _maxBytesPerFlush = (int)inputOptions.PauseWriterThreshold;
         _output = new SocketWriter(socket);
         LocalEndPoint = socket.LocalEndPoint;
         RemoteEndPoint = socket.RemoteEndPoint;
@@ -124,7 +125,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         }
         _input.Writer.Advance(length);
         if (length == buffer.Length)
-            ReadRest(MaxBytesPerFlush - length);
+            ReadRest(_maxBytesPerFlush - length);
         var flush = _input.Writer.FlushAsync(); // This call runs the connection's commands if it is waiting for input.
         if (flush.IsCompleted)
             return;
@@ -138,6 +139,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         while (maxBytes > 0)
         {
             var buffer = _input.Writer.GetSpan(LargeReadBytes);
+            buffer = buffer[..Math.Min(buffer.Length, maxBytes)];
             var length = Socket.Receive(buffer, SocketFlags.None, out _);
             _input.Writer.Advance(length);
             maxBytes = length == buffer.Length ? maxBytes - length : 0;

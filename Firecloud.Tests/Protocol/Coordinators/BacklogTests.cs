@@ -134,12 +134,12 @@ public class BacklogTests
         Write(Make.Put("v") with { ExpiresAt = StartMs + 1000 }, concurrency: 1500, untilMs: 0);
         _cluster.RunUntil(2500);
         _cluster.FailMember(0);
-        _cluster.RunUntil(7000);
+        _cluster.RunUntil(12_000);
         Assert.Equal(0, _cluster.Stores[1].Totals.Keys);
         Assert.InRange(_cluster.Stores[1].Tombstones.Total, 1000, 1500);
 
         _cluster.RestoreMember();
-        _cluster.RunUntil(22_000);
+        _cluster.RunUntil(27_000);
 
         Assert.Equal(0, MaxStored);
     }

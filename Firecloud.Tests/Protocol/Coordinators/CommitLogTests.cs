@@ -50,6 +50,15 @@ public sealed class CommitLogTests
     }
 
     [Fact]
+    public void Value_of_a_log_slot_matches_its_golden_bytes()
+    {
+        var value = LogCodec.Encode([
+            (new Key("k"), new Firecloud.Protocol.Model.Record { Version = Make.Version(2, 3), Value = [0xAA] }),
+        ]);
+        Assert.Equal("01016B" + "010200010000000000000003" + "210301AA0000", Convert.ToHexString(value));
+    }
+
+    [Fact]
     public void Speculative_read_waits_until_its_record_is_chosen()
     {
         _owner.Send(A, Make.Put("new"));
@@ -60,10 +69,11 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Commit_fails_if_a_read_key_has_changed() => AssertFailsAfter(B, Make.Put("changed"));
+    public void Commit_fails_if_a_read_key_has_changed() => AssertFailsAfter(B, Make.Put("changed"), Outcome.Conflict);
 
     [Fact]
-    public void Commit_fails_if_its_slot_has_been_fenced() => AssertFailsAfter(Slot, Operation.Put(CommitRecord.Empty));
+    public void Commit_fails_if_its_slot_has_been_fenced() =>
+        AssertFailsAfter(Slot, Operation.Put(CommitRecord.Empty), Outcome.NotMatched);
 
     [Fact]
     public void Commit_fails_if_a_lock_has_been_replaced()
@@ -71,7 +81,7 @@ public sealed class CommitLogTests
         var first = _owner.PrepareCommit("new", [A]);
         _owner.Run(A, TransactionStep.CreateFinish(_owner.Attempt, null));
         _owner.PrepareCommit("other", [A]);
-        Assert.Equal(Outcome.NotMatched, _owner.Run(Slot, first).Outcome);
+        Assert.Equal(Outcome.Conflict, _owner.Run(Slot, first).Outcome);
     }
 
     [Fact]
@@ -237,7 +247,14 @@ public sealed class CommitLogTests
         _owner.DeliverLog(0, 1);
         var request = new RangePageRequest(0, 1, KeyInterval.All, IsReverse: false, 100, RangePageContent.Keys);
 
-        var page = RangePageServer.ReadPage(_replicas.Stores[1], _replicas.Configuration, 1, request, 1 << 20, marks: _replicas.Acceptors[1].Marks);
+        var page = RangePageServer.ReadPage(
+            _replicas.Stores[1],
+            _replicas.Configuration,
+            1,
+            request,
+            1 << 20,
+            marks: _replicas.Acceptors[1].Marks
+        );
 
         Assert.Contains(page.Entries, entry => entry.Key == absent && entry is { IsUnaccepted: true, IsTombstone: false });
         Assert.NotEqual(0, page.Totals.Locked);
@@ -279,13 +296,14 @@ public sealed class CommitLogTests
         Assert.Equal("new", Make.Text(_replicas.Stores[0].Get(1, A).Record.Value));
     }
 
-    private static Key FindKey(int shard) => Enumerable.Range(0, 100).Select(i => new Key($"key{i}")).First(key => key.Shard(Shards) == shard);
+    private static Key FindKey(int shard) =>
+        Enumerable.Range(0, 100).Select(i => new Key($"key{i}")).First(key => key.Shard(Shards) == shard);
 
-    private void AssertFailsAfter(Key key, Operation operation)
+    private void AssertFailsAfter(Key key, Operation operation, Outcome expected)
     {
         var commit = _owner.PrepareCommit("new", [A], reads: [B]);
         _owner.Run(key, operation);
-        Assert.Equal(Outcome.NotMatched, _owner.Run(Slot, commit).Outcome);
+        Assert.Equal(expected, _owner.Run(Slot, commit).Outcome);
         Assert.Equal("old", _owner.Get(A));
     }
 
@@ -355,7 +373,14 @@ public sealed class CommitLogTests
             var peek = TransactionStep.CreatePeek(1, isSpeculative: true);
             var commit = new CommitRecord(
                 Attempt.Attempt,
-                Array.ConvertAll(writes, key => new TransactionWrite(key, Run(key, acquire).AssignedVersion, Make.Bytes(value), ValueKind.String, 0, 0))
+                Array.ConvertAll(writes, key => new TransactionWrite(
+                    key,
+                    Run(key, acquire).AssignedVersion,
+                    Make.Bytes(value),
+                    ValueKind.String,
+                    0,
+                    0
+                ))
             )
             {
                 Reads = Array.ConvertAll(reads ?? [], key => (key, Run(key, peek).AssignedVersion)),

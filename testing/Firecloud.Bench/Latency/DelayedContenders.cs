@@ -9,7 +9,9 @@ namespace Firecloud.Bench.Latency;
 internal static class DelayedContenders
 {
     public static Contender CreateFirecloud(string title, DeploymentProfile profile) =>
-        new(title, async _ => await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable), "", profile))
+        new(title, async _ =>
+            await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable), "", profile)
+        )
         {
             UnsupportedReason = DelayedNetwork.UnsupportedReason,
         };

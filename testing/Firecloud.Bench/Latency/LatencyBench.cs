@@ -22,7 +22,10 @@ internal static class LatencyBench
 
     private const string RoundTrip = "measured round trip, ms";
 
-    private static readonly Contender FirecloudStore = DelayedContenders.CreateFirecloud("Firecloud, RESP", DelayedStore.InitialProfile);
+    private static readonly Contender FirecloudStore = DelayedContenders.CreateFirecloud(
+        "Firecloud, RESP",
+        DelayedStore.InitialProfile
+    );
     private static readonly Contender EtcdStore = DelayedContenders.CreateEtcd("etcd", DelayedStore.InitialProfile);
 
     private static Row[] CreateRows()

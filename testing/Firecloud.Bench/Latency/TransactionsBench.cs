@@ -35,13 +35,12 @@ internal static class TransactionsBench
     private static Row[] CreateZoneRows()
     {
         var set = Alone("SET", key => CreateSet(key % 100));
-        Metric[] transactions =
-        [
-            Alone("MSET of 10", key => CommandLoad.CreateMset(key % 100)),
-            Alone("MULTI on 2 keys", _ => [["MULTI"], ["INCR", "a"], ["INCR", "b"], ["EXEC"]]),
-            Alone("script on 3 keys", CreateScript),
-            Alone("LPUSH", CreatePush),
-        ];
+        Metric[] transactions = [Alone("MSET of 10", key => CommandLoad.CreateMset(key % 100)), Alone("MULTI on 2 keys", _ => [
+                    ["MULTI"],
+                    ["INCR", "a"],
+                    ["INCR", "b"],
+                    ["EXEC"],
+                ]), Alone("script on 3 keys", CreateScript), Alone("LPUSH", CreatePush)];
         var (one, ten) = (Shared(connections: 1), Shared(connections: 10));
         var etcd = Run(Etcd, Puts with { ReadFraction = SharedReadFraction, Rate = SharedRate });
         return
@@ -53,7 +52,8 @@ internal static class TransactionsBench
             Row.Check("shared", ten[Sample.Failures]),
         ];
 
-        static Metric Alone(string title, Func<int, string[][]> create) => new CommandLoad(title, create) { Connections = 1 }.ToMetric(ZonesMaster);
+        static Metric Alone(string title, Func<int, string[][]> create) =>
+            new CommandLoad(title, create) { Connections = 1 }.ToMetric(ZonesMaster);
 
         static Metric Shared(int connections) =>
             new MultiplexerLoad($"StackExchange.Redis, {SharedRate} per second on {connections}", null, SharedReadFraction)
@@ -67,13 +67,14 @@ internal static class TransactionsBench
     {
         int[] clients = [4, 7, 10, 16, 32, 64];
         var pipelines = Array.ConvertAll(clients, count =>
-            new CommandLoad($"{count} pipelines of 16 SETs", CreateSet) { Connections = count, Depth = 16 }.ToMetric(RegionsMaster)
+            new CommandLoad($"{count} pipelines of 16 SETs", CreateSet) { Connections = count, Depth = 16 }.ToMetric(
+                RegionsMaster
+            )
         );
-        Metric[] contended =
-        [
-            Contended("one queue", _ => [["LPUSH", "queue", "job"], ["RPOP", "queue"]]),
-            Contended("script on the same 3 keys", CreateScript),
-        ];
+        Metric[] contended = [Contended("one queue", _ => [
+                    ["LPUSH", "queue", "job"],
+                    ["RPOP", "queue"],
+                ]), Contended("script on the same 3 keys", CreateScript)];
         return
         [
             .. pipelines.Skip(1).Zip(pipelines, (more, fewer) => Row.Ratio("pipelines", more, fewer, min: 0.8)),
@@ -85,9 +86,18 @@ internal static class TransactionsBench
             new CommandLoad($"8 clients, {title}", create) { Connections = 8 }.ToMetric(RegionsAllNodes);
     }
 
-    private static string[][] CreateSet(int key) => [["SET", RequestLoad.Data.KeyText(key), CommandLoad.Value]];
+    private static string[][] CreateSet(int key) =>
+        [
+            ["SET", RequestLoad.Data.KeyText(key), CommandLoad.Value],
+        ];
 
-    private static string[][] CreateScript(int _) => [["EVAL", Script, "3", "x", "y", "z"]];
+    private static string[][] CreateScript(int _) =>
+        [
+            ["EVAL", Script, "3", "x", "y", "z"],
+        ];
 
-    private static string[][] CreatePush(int _) => [["LPUSH", "list", CommandLoad.Value]];
+    private static string[][] CreatePush(int _) =>
+        [
+            ["LPUSH", "list", CommandLoad.Value],
+        ];
 }

@@ -36,10 +36,16 @@ internal static class LocksBench
             MeasureAsync(nodes.Addresses, time)
         );
         var etcd = Metric.Create<EtcdServers>(title, Contenders.Etcd, (servers, time) => MeasureAsync(servers.ClientUrls, time));
-        var firecloudInZones = Metric.Create<DelayedStore>(title, DelayedContenders.CreateFirecloud("Firecloud, zones", DeploymentProfile.Zones), (store, time) =>
-            MeasureAsync([.. store.Addresses.Select(address => $"{address},secret={TestSecrets.Members}")], time)
+        var firecloudInZones = Metric.Create<DelayedStore>(
+            title,
+            DelayedContenders.CreateFirecloud("Firecloud, zones", DeploymentProfile.Zones),
+            (store, time) => MeasureAsync([.. store.Addresses.Select(address => $"{address},secret={TestSecrets.Members}")], time)
         );
-        var etcdInZones = Metric.Create<DelayedStore>(title, DelayedContenders.CreateEtcd("etcd, zones", DeploymentProfile.Zones), (store, time) => MeasureAsync(store.Addresses, time));
+        var etcdInZones = Metric.Create<DelayedStore>(
+            title,
+            DelayedContenders.CreateEtcd("etcd, zones", DeploymentProfile.Zones),
+            (store, time) => MeasureAsync(store.Addresses, time)
+        );
         return [.. Compare("turns", firecloud, etcd), .. Compare("zones", firecloudInZones, etcdInZones)];
     }
 

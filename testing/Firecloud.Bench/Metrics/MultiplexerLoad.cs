@@ -23,10 +23,16 @@ internal sealed class MultiplexerLoad(string title, User? user, double readFract
             ConnectTimeout = 30_000,
             AsyncTimeout = 30_000,
         };
-        var connections = await Task.WhenAll(Enumerable.Range(0, Connections).Select(_ => ConnectionMultiplexer.ConnectAsync(options)));
+        var connections = await Task.WhenAll(
+            Enumerable.Range(0, Connections).Select(_ => ConnectionMultiplexer.ConnectAsync(options))
+        );
         try
         {
-            return await MeasureAsync(Enumerable.Range(0, Callers).Select(i => connections[i % Connections].GetDatabase()), time, SendAsync);
+            return await MeasureAsync(
+                Enumerable.Range(0, Callers).Select(i => connections[i % Connections].GetDatabase()),
+                time,
+                SendAsync
+            );
         }
         finally
         {

@@ -35,7 +35,9 @@ internal sealed class CompilerActivity(IReadOnlyList<ServerProcess> servers)
         {
             var stat = File.ReadAllText(Path.Combine(thread, "stat"));
             var userTime = stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11];
-            return stat.Contains("(.NET Tiered", StringComparison.Ordinal) ? long.Parse(userTime, CultureInfo.InvariantCulture) : 0;
+            return stat.Contains("(.NET Tiered", StringComparison.Ordinal)
+                ? long.Parse(userTime, CultureInfo.InvariantCulture)
+                : 0;
         }
         catch (IOException)
         {

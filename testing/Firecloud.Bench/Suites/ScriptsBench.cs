@@ -94,7 +94,9 @@ internal static class ScriptsBench
             }.ToMetric(Cluster.AllNodes);
 
         Metric Multiplexed(User user) =>
-            new MultiplexerLoad($"{command}, StackExchange.Redis, {user.Name}", user, readFraction: writes ? 0 : 1).ToMetric(Cluster.NonOwner);
+            new MultiplexerLoad($"{command}, StackExchange.Redis, {user.Name}", user, readFraction: writes ? 0 : 1).ToMetric(
+                Cluster.NonOwner
+            );
 
         string[][] CreateRequest(int key) =>
             [writes ? [command, RequestLoad.Data.KeyText(key), CommandLoad.Value] : [command, RequestLoad.Data.KeyText(key)]];

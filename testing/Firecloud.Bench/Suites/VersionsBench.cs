@@ -31,9 +31,15 @@ internal static class VersionsBench
             .. Compare("pipelined", build => Run(build.AllNodes, Puts with { Depth = 32 })),
             .. Compare("pipelined", build => Run(build.AllNodes, Gets with { Depth = 32 })),
             .. Compare("exec", build => CommandLoad.CreateExec(RequestLoad.Callers).ToMetric(build.NonOwner)),
-            .. Compare("mset", build => new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner)),
-            .. Compare("mset", build => new CommandLoad("MSET of 10, one client", CommandLoad.CreateMset) { Connections = 1 }.ToMetric(build.Owner)),
-            .. Compare("shared", build => new MultiplexerLoad("one StackExchange.Redis connection", null, readFraction: 0.5).ToMetric(build.Owner)),
+            .. Compare("mset", build =>
+                new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner)
+            ),
+            .. Compare("mset", build =>
+                new CommandLoad("MSET of 10, one client", CommandLoad.CreateMset) { Connections = 1 }.ToMetric(build.Owner)
+            ),
+            .. Compare("shared", build =>
+                new MultiplexerLoad("one StackExchange.Redis connection", null, readFraction: 0.5).ToMetric(build.Owner)
+            ),
             .. Compare("client", build => Run(build.Library, Puts)),
             .. Compare("client", build => Run(build.Library, Gets)),
             .. Compare("one-client", build => Run(build.Library, Puts with { Clients = 1 })),

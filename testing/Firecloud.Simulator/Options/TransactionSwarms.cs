@@ -160,7 +160,10 @@ internal static class TransactionSwarms
                 SnapshotRate = r.Pick(0, 0.1),
                 Proposer = options.Proposer with { MaxInFlightCalls = 10_000, MaxCachedKeys = 1000, TombstonePurgeDelayMs = 0 },
             }
-        ) { VariesVotes = false };
+        )
+        {
+            VariesVotes = false,
+        };
 
     public static IReadOnlyList<Swarm> All { get; } =
     [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring, CommitLog];

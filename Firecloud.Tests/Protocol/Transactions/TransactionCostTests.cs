@@ -1,0 +1,105 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Transactions;
+
+/// <summary>
+/// Counts the round trips and syncs for which an operation on cached keys waits. In virtual time, a round trip takes 100 ms and a
+/// sync takes 10 ms, so the digits of the latency are the two counts.
+/// </summary>
+public sealed class TransactionCostTests
+{
+    private const int Shards = 4;
+    private const int MaxValueBytes = 40_000;
+    private const int RoundTripMs = 100;
+    private const int SyncMs = 10;
+    private const int Owner = 0;
+    private const int OtherNode = 2;
+
+    private static readonly Key[] Keys = [new("a"), new("b"), new("c")];
+
+    private readonly VirtualTimeCluster _cluster = new(
+        new(GatewayHarness.Limits, OwnerHarness.Limits with { MaxValueBytes = MaxValueBytes, LogSlots = 8 }, 100, 48 << 10),
+        Shards
+    )
+    {
+        DelayMs = RoundTripMs / 2,
+        SyncMs = SyncMs,
+    };
+    private readonly TransactionContext _context;
+
+    public TransactionCostTests()
+    {
+        var slotName = UInt128.Zero;
+        _context = new(() => _cluster.NowMs, () => ++slotName, () => new(100, MaxValueBytes), () => Make.Map(Shards));
+        Send(Owner, Keys.Select(key => (key, Make.Put("1"))));
+    }
+
+    [Theory]
+    [InlineData("get", Owner, 1, 0)]
+    [InlineData("get", OtherNode, 1, 0)]
+    [InlineData("put", Owner, 1, 1)]
+    [InlineData("put", OtherNode, 2, 1)]
+    [InlineData("increment", Owner, 1, 1)]
+    [InlineData("increment", OtherNode, 2, 1)]
+    public void Operation_on_one_key_takes_the_specified_rounds_and_syncs(string name, int node, int rounds, int syncs) =>
+        Assert.Equal((rounds, syncs), Measure(() => Send(node, [(Keys[0], CreateOperation(name))])));
+
+    [Theory]
+    [InlineData("put put put", Owner, 1, 1)]
+    [InlineData("put put put", OtherNode, 3, 1)]
+    [InlineData("get increment put", Owner, 1, 1)]
+    [InlineData("get increment put", OtherNode, 3, 1)]
+    [InlineData("get get get", Owner, 1, 0)]
+    [InlineData("get get get", OtherNode, 3, 0)]
+    public void Transaction_takes_the_specified_rounds_and_syncs(string names, int node, int rounds, int syncs) =>
+        Assert.Equal((rounds, syncs), Measure(() => Transact(node, [.. names.Split(' ').Select(CreateOperation)])));
+
+    private static Operation CreateOperation(string name) =>
+        name switch
+        {
+            "get" => Operation.Get,
+            "put" => Make.Put("2"),
+            _ => Operation.Increment(1),
+        };
+
+    // The first runs create the commit slot and the log slots, and tell the node who the owner is.
+    private (long Rounds, long Syncs) Measure(Action run)
+    {
+        var latencyMs = 0L;
+        for (var i = 0; i < 3; i++)
+        {
+            _cluster.RunUntil(_cluster.NowMs + 1000);
+            var startMs = _cluster.NowMs;
+            run();
+            latencyMs = _cluster.NowMs - startMs;
+        }
+        return (latencyMs / RoundTripMs, latencyMs % RoundTripMs / SyncMs);
+    }
+
+    private void Transact(int node, Operation[] operations)
+    {
+        TransactionKey[] keys = [.. Keys.Zip(operations, (key, operation) => new TransactionKey(key, !operation.IsGet))];
+        var transaction = new Transaction(_context, [.. keys], 5000, 100);
+        foreach (var phase in transaction.Run())
+        {
+            if (phase != Phase.Evaluation)
+                phase.Results = Send(node, phase.Requests);
+            else
+                Assert.All(keys.Zip(operations), use => use.First.Run(use.Second, MaxValueBytes));
+        }
+        Assert.Equal(OperationResult.Applied, transaction.Result);
+    }
+
+    private OperationResult[] Send(int node, IEnumerable<(Key Key, Operation Operation)> requests)
+    {
+        var calls = _cluster.CallAll(node, requests);
+        _cluster.RunUntil(_cluster.NowMs);
+        while (calls.Exists(call => call.CompletedAtMs < 0))
+            _cluster.RunUntil(_cluster.NowMs + 1);
+        Assert.All(calls, call => Assert.Equal(ResultKind.Done, call.Result.Kind));
+        return [.. calls.Select(call => call.Result)];
+    }
+}

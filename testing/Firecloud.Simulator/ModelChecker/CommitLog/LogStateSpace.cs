@@ -1,0 +1,31 @@
+namespace Firecloud.Simulator.ModelChecker.CommitLog;
+
+/// <summary>The state space of the <see cref="LogModel"/>.</summary>
+/// <param name="maxBallot">The highest ballot, up to 7.</param>
+/// <param name="mutant">The rule to disable.</param>
+internal sealed class LogStateSpace(int maxBallot, LogMutant mutant) : IStateSpace
+{
+    private static readonly string[] RegisterNames = ["the first key", "the second key", "the log"];
+
+    public IExplorer CreateExplorer(Action<IExplorer> onSuccessor) => new LogModel(maxBallot, mutant, onSuccessor);
+
+    public IEnumerable<string> Trace(IReadOnlyList<int> steps)
+    {
+        var state = LogModel.CreateInitialState();
+        foreach (var (number, step) in steps.Index())
+        {
+            var line = "";
+            new LogModel(maxBallot, mutant, OnSuccessor).Expand(state);
+            yield return line;
+
+            void OnSuccessor(LogModel model)
+            {
+                if (model.StepIndex != step)
+                    return;
+                state = model.After;
+                line =
+                    $"{number + 1, 3}. {model.Step.Actor}: {model.Step.Name}, {RegisterNames[model.Step.Register]}  {model.Violation}";
+            }
+        }
+    }
+}
