@@ -18,9 +18,6 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     // A slot whose writes are stored is cleared after this time, unless a commit has reused it.
     private const int ClearAfterMs = 50;
 
-    // A commit that arrives within this time after the previous one has completed indicates that a third one will follow.
-    private const int BackToBackMs = 2;
-
     private readonly List<LogSlot> _slots = [];
     private readonly List<Opening> _openings = [];
     private readonly Queue<LoggedCommit> _waiting = new();
@@ -76,7 +73,8 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
 
     public void Add(LoggedCommit commit)
     {
-        _expectsCommit = context.NowMs <= _lastChosenMs + BackToBackMs;
+        // A commit that arrives while the writes of the previous one are being stored indicates that a third one will follow.
+        _expectsCommit = context.NowMs < _lastChosenMs + ProposerOutbox.MaxDeferralMs && _slots.Exists(slot => !slot.IsFree);
         _waiting.Enqueue(commit);
     }
 

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// </summary>
 internal sealed class ProposerOutbox(int members, int maxBatches)
 {
-    private const int MaxDeferralMs = 10;
+    public const int MaxDeferralMs = 10;
 
     private readonly HashSet<ShardOwner> _toAnnounce = [];
     private int _deferredCount;

@@ -57,6 +57,10 @@ public sealed class TransactionCostTests
     public void Transaction_takes_the_specified_rounds_and_syncs(string names, int node, int rounds, int syncs) =>
         Assert.Equal((rounds, syncs), Measure(() => Transact(node, [.. names.Split(' ').Select(CreateOperation)])));
 
+    [Fact]
+    public void Transaction_does_not_wait_for_the_sync_of_the_previous_one() =>
+        Assert.Equal((1, 1), Measure(() => Transact(Owner, [.. Keys.Select(_ => Make.Put("2"))]), pauseMs: 4));
+
     private static Operation CreateOperation(string name) =>
         name switch
         {
@@ -66,12 +70,12 @@ public sealed class TransactionCostTests
         };
 
     // The first runs create the commit slot and the log slots, and tell the node who the owner is.
-    private (long Rounds, long Syncs) Measure(Action run)
+    private (long Rounds, long Syncs) Measure(Action run, int pauseMs = 1000)
     {
         var latencyMs = 0L;
-        for (var i = 0; i < 3; i++)
+        for (var i = 0; i < 10; i++)
         {
-            _cluster.RunUntil(_cluster.NowMs + 1000);
+            _cluster.RunUntil(_cluster.NowMs + pauseMs);
             var startMs = _cluster.NowMs;
             run();
             latencyMs = _cluster.NowMs - startMs;
