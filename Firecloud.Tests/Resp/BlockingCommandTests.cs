@@ -235,7 +235,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await using (var worker = await cluster.ConnectAsync(1))
         {
             await worker.SendAsync(Encoding.ASCII.GetBytes($"{pop} queue 0\r\n"));
-            await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.Session.LastCommand == pop.ToLowerInvariant()));
+            await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.Session.LastCommand is "brpop" or "bzpopmin"));
             await cluster.UntilAsync(1, status => status.Counters["requestsPending"] > 0);
         }
         // A command that has only read so far ends with its connection.

@@ -103,7 +103,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void New_owner_replays_a_commit_and_answers_its_retry()
+    public void New_owner_replays_a_commit_and_responds_to_its_retry()
     {
         var commit = _owner.PrepareCommit("new", [A, B]);
         var request = _owner.Send(Slot, commit);

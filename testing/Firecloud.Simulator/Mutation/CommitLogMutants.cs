@@ -101,7 +101,7 @@ internal static class CommitLogMutants
             "NoReplay",
             "A new owner does not apply the writes in the log.",
             new Patch("logged is not null && [|newest.Modified < logged.Version|]", "false"),
-            "New_owner_replays_a_commit_and_answers_its_retry"
+            "New_owner_replays_a_commit_and_responds_to_its_retry"
         ),
         Create(
             "ReplayOverLaterWrite",

@@ -1,8 +1,8 @@
 // A model of docs/internals/commit-log.md. Two keys and one log slot are Paxos registers, which the quorum model justifies: a
 // proposal can be chosen while its ballot is promised, and a Prepare returns the chosen version or any later proposal.
 //
-// The first owner runs a transaction that has read both keys and writes both. Any owner can run one blind write to the first key,
-// and any number of gets. Owners take over or take a new ballot for one shard at any time, and deposed ones keep running.
+// One transaction reads and writes both keys, one blind write changes the first key, and there are any number of gets. Each can
+// run at any owner. Owners take over or take a new ballot for one shard at any time, and deposed ones keep running.
 using System.Numerics;
 
 namespace Firecloud.Simulator.ModelChecker.CommitLog;
@@ -11,7 +11,7 @@ namespace Firecloud.Simulator.ModelChecker.CommitLog;
 internal enum LogMutant
 {
     None,
-    CommitAfterLostLock,
+    CommitWithoutValidation,
     CommitBeforeChosen,
     EarlyLogSlotReuse,
     KeepChosenLogSlot,
@@ -94,12 +94,12 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         _after = state;
         StepIndex = 0;
         TakeOver();
-        Commit();
         Apply();
         for (var register = 0; register <= Log; register++)
             Choose(register);
         for (var owner = 0; owner < state.Owners; owner++)
         {
+            Commit(owner);
             Put(owner);
             Clear(owner);
             for (var register = 0; register <= Log; register++)
@@ -129,7 +129,6 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         if (_after.LastBallot == maxBallot)
             return;
         _after.GetView(owner, key) = new View { Ballot = ++_after.LastBallot };
-        _after.HasLostLocks |= owner == 0;
         Emit("take a new ballot", owner, key);
     }
 
@@ -196,34 +195,42 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         Emit("advance the opening", owner, key);
     }
 
-    private void Commit()
+    private void Commit(int owner)
     {
-        if (_after.Transaction != Progress.NotStarted || (_after.HasLostLocks && mutant != LogMutant.CommitAfterLostLock))
+        var isValid = (IsUnchanged(0) && IsUnchanged(1)) || mutant == LogMutant.CommitWithoutValidation;
+        if (_after.Transaction != Progress.NotStarted || !IsUnchanged(Log) || !isValid)
             return;
         _after.Transaction = Progress.InFlight;
-        Propose(0, Log, Content.Committed);
-        Emit("log the commit", 0, Log);
+        _after.TransactionOwner = (byte)owner;
+        for (var key = 0; key < Log; key++)
+            _after.GetView(owner, key).IsCommitting = true;
+        Propose(owner, Log, Content.Committed);
+        Emit("log the commit", owner, Log);
+
+        bool IsUnchanged(int index) => _after.GetView(owner, index).Cached == Content.Initial && IsChosen(owner, index);
     }
 
     private void Apply()
     {
-        if (_after.Transaction != Progress.InFlight || !(IsChosen(0, Log) || mutant == LogMutant.CommitBeforeChosen))
+        var owner = _after.TransactionOwner;
+        if (_after.Transaction != Progress.InFlight || !(IsChosen(owner, Log) || mutant == LogMutant.CommitBeforeChosen))
             return;
         Observe(OnlyTransaction | Both);
         _after.Transaction = Progress.Acknowledged;
         for (var key = 0; key < Log; key++)
         {
-            if (_after.GetView(0, key).Ballot != 1)
+            ref var view = ref _after.GetView(owner, key);
+            if (!view.IsCommitting)
                 continue;
-            Propose(0, key, Content.Committed);
-            _after.GetView(0, key).IsLogged = true;
+            Propose(owner, key, Content.Committed);
+            view = view with { IsLogged = true, IsCommitting = false };
         }
-        Emit("apply the commit", 0, Log);
+        Emit("apply the commit", owner, Log);
     }
 
     private void Clear(int owner)
     {
-        var isApplied = owner != 0 || _after.Transaction == Progress.Acknowledged;
+        var isApplied = owner != _after.TransactionOwner || _after.Transaction == Progress.Acknowledged;
         if (_after.GetView(owner, Log).Cached != Content.Committed || !IsChosen(owner, Log) || !isApplied)
             return;
         if (!IsStored(0) || !IsStored(1))
@@ -240,11 +247,10 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
     {
         var view = _after.GetView(owner, 0);
         var mayWrite = view is { Stage: Stage.Open, MustReplay: false } || mutant == LogMutant.BlindWriteBeforeOpen;
-        if (_after.Put != Progress.NotStarted || !mayWrite || IsCommitting(view))
+        if (_after.Put != Progress.NotStarted || !mayWrite || view.IsCommitting)
             return;
         _after.Put = Progress.InFlight;
         _after.PutBallot = view.Ballot;
-        _after.HasLostLocks |= owner == 0;
         Propose(owner, 0, Content.Later);
         Emit("put", owner, 0);
     }
@@ -252,7 +258,7 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
     private void Get(int owner, int key)
     {
         var view = _after.GetView(owner, key);
-        if (view.Cached == Content.Unknown || !(view.IsLogged || IsChosen(owner, key)) || IsCommitting(view))
+        if (view.Cached == Content.Unknown || !(view.IsLogged || IsChosen(owner, key)) || view.IsCommitting)
             return;
         if (!TryPromise(key, view.Ballot))
             return;
@@ -268,8 +274,6 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         );
         Emit("get", owner, key);
     }
-
-    private bool IsCommitting(View view) => view.Ballot == 1 && _after.Transaction == Progress.InFlight;
 
     private bool IsChosen(int owner, int index)
     {

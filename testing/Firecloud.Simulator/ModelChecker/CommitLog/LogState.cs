@@ -59,10 +59,11 @@ internal struct View
     // True if the cached record is chosen in the log.
     public bool IsLogged;
     public bool MustReplay;
+    public bool IsCommitting;
 }
 
 /// <summary>A state of <see cref="LogModel"/>.</summary>
-[StructLayout(LayoutKind.Sequential, Pack = 1, Size = 104)]
+[StructLayout(LayoutKind.Sequential, Pack = 1, Size = 112)]
 internal struct LogState
 {
     public const int MaxOwners = 3;
@@ -75,7 +76,7 @@ internal struct LogState
     public Progress Transaction;
     public Progress Put;
     public byte PutBallot;
-    public bool HasLostLocks;
+    public byte TransactionOwner;
 
     // The set of the abstract states that explain all results so far.
     public byte Worlds;

@@ -23,8 +23,8 @@ internal sealed class LogStateSpace(int maxBallot, LogMutant mutant) : IStateSpa
                 if (model.StepIndex != step)
                     return;
                 state = model.After;
-                line =
-                    $"{number + 1, 3}. {model.Step.Actor}: {model.Step.Name}, {RegisterNames[model.Step.Register]}  {model.Violation}";
+                var (name, actor, register) = model.Step;
+                line = $"{number + 1, 3}. {actor}: {name}, {RegisterNames[register]}  {model.Violation}";
             }
         }
     }
