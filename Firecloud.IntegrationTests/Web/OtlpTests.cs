@@ -44,13 +44,13 @@ public sealed partial class OtlpTests : IDisposable
         await using var cluster = await ProcessCluster.StartAsync(
             new ProcessClusterOptions { Votes = [1, 1], WrapCommand = (_, command) => command.WithEnvironment(environment) }
         );
-        await WaitUntilAsync(() => cluster.Node(0).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
+        await WaitUntilAsync(() => cluster.Node(1).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
         await cluster.Client.PutAsync("k", "v");
 
         using var http = new HttpClient();
-        var baseUrl = WebAddress().Match(cluster.Node(0).Log).Value;
+        var baseUrl = WebAddress().Match(cluster.Node(1).Log).Value;
         var trace = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(16));
-        // Write several keys, so that each of the two nodes owns some of them.
+        // Node 1 forwards the writes to the owner.
         for (var key = 0; key < 10; key++)
         {
             using var request = new HttpRequestMessage(HttpMethod.Put, $"{baseUrl}/api/v1/keys/k{key}");
