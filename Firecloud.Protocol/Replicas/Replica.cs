@@ -84,7 +84,6 @@ internal sealed class Replica
         Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
         _marks = new LogMarks(store, configuration.Shards, random);
         StartEpoch(configuration);
-        _marks?.Load();
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
 
@@ -404,6 +403,9 @@ internal sealed class Replica
     public void SetView(ReplicaView view, long nowMs)
     {
         var couldVote = CanVote;
+        // The constructor must not read records, because its host could not recover from a corrupt one.
+        if (view.State == NodeState.Voting && _view.State != NodeState.Voting)
+            _marks?.Load();
         _view = view;
         _refreshScanner.Demoted = view.Demoted;
         _nowMs = nowMs;

@@ -4,6 +4,7 @@ using System.Globalization;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Clusters;
+using RocksDbSharp;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -78,6 +79,23 @@ public class CorruptionTests(ITestOutputHelper output)
             "REASON"
         );
         Assert.Contains(cluster.GetDataDirectory(Node), File.ReadAllText(Assert.Single(reason)), StringComparison.Ordinal);
+    }
+
+    // A replica reads the log slots before it handles any request.
+    [Fact]
+    public async Task Starting_node_recovers_from_a_corrupt_log_slot()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
+        await FillAsync(cluster);
+        await cluster.CrashAsync(Node);
+        using (var db = RocksDb.Open(new DbOptions(), cluster.GetDataDirectory(Node)))
+            db.Put(RocksLayout.RecordKey(LogSlots.Keys[0].Span), "corrupt"u8.ToArray());
+
+        cluster.StartNode(Node);
+
+        await cluster.UntilAsync(Node, s => s.Store?.MovedAsideDirectories.Count == 1);
+        await WaitUntilVotingAsync(cluster);
+        await AssertAllValuesAsync(cluster);
     }
 
     [Fact]
