@@ -29,8 +29,9 @@ public sealed class CellOutageTests
         await cluster.StartRespServerAsync(node);
         await using var redis = await cluster.ConnectAsync(node);
         Assert.DoesNotContain(await RunPipelineAsync(redis), reply => reply[0] == '-');
-        // Make the client discover cell 1 now, because an idle client refreshes its cluster map only every two seconds.
-        await client.GetManyAsync(Keys);
+        // A transaction across cells unlocks its keys after it has responded, and a lock that outlives the cell of its commit
+        // slot blocks its key. The gets wait for these locks. They also make the client discover cell 1.
+        await Task.WhenAll(Keys.Select(key => client.GetAsync(key)));
 
         using var stop = new CancellationTokenSource();
         var writers = Task.WhenAll(healthy[..8].Chunk(2).Select(WriteUntilStoppedAsync));
@@ -62,8 +63,11 @@ public sealed class CellOutageTests
         async Task WriteUntilStoppedAsync(string[] pair)
         {
             await using var connection = await cluster.ConnectAsync(node);
-            do Assert.Equal("+OK", await connection.ExecuteAsync("MSET", pair[0], "2", pair[1], "2"));
-            while (!stop.IsCancellationRequested);
+            do
+            {
+                var reply = await connection.ExecuteAsync("MSET", pair[0], "2", pair[1], "2");
+                Assert.True(reply == "+OK", reply);
+            } while (!stop.IsCancellationRequested);
         }
     }
 
