@@ -30,6 +30,7 @@ case "${1:-}" in
         status=0
         publish() { FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" || { status=$?; [[ $status == 1 ]] || exit "$status"; }; }
         publish results --rounds 3 --seconds 1 --warm 30
+        publish transactions --rounds 5 --max-warm 60
         publish collections --rounds 5 --seconds 3 --warm 45
         publish persistence --rounds 5 --seconds 2 --warm 25
         publish bulk --ttl-seconds 0

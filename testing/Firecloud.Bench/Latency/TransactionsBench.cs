@@ -1,3 +1,4 @@
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.TestSupport.Network;
@@ -12,10 +13,11 @@ internal static class TransactionsBench
         "transactions",
         "Measure transactions, queues and shared connections in the zones and regions profiles (requires root).",
         new Plan(Rounds: 7, Seconds: 2, WarmSeconds: 30),
-        _ => [.. CreateZoneRows(), .. CreateRegionRows()]
+        _ => [.. CompareWithEtcd(), .. CreateZoneRows(), .. CreateRegionRows()]
     )
     {
         PausesIdleStores = true,
+        Publish = Publish,
     };
 
     private const int SharedRate = 2500;
@@ -28,6 +30,26 @@ internal static class TransactionsBench
     private static readonly Contender RegionsMaster = Connect(Regions, "master", nodes: 1);
     private static readonly Contender RegionsAllNodes = Connect(Regions, "all nodes", DelayedFirecloud.Nodes);
     private static readonly Contender Etcd = DelayedContenders.CreateEtcd("zones, etcd", DeploymentProfile.Zones);
+
+    private static void Publish(Report report)
+    {
+        PageSection.OfResults("transactions").WriteReport(report);
+        var table = new Table("Across zones", "Firecloud, RESP", "etcd");
+        foreach (var row in CompareWithEtcd())
+        {
+            var title = $"{row.Measured.Metric.Title}: {row.Measured.Quantity}";
+            table.Add(title, report.FormatMedian(row.Measured), report.FormatMedian(row.Reference!));
+        }
+        new PageSection("README.md", "zones").Write(table.ToMarkdown());
+    }
+
+    private static Row[] CompareWithEtcd()
+    {
+        return [Compare(Puts with { Clients = 1 }, P50), Compare(Puts, Sample.PerSecond), Compare(Gets, Sample.PerSecond)];
+
+        static Row Compare(Workload workload, string quantity) =>
+            Row.Ratio("etcd", Run(Zones, workload), Run(Etcd, workload), quantity);
+    }
 
     private static Contender Connect(Contender cluster, string title, int nodes) =>
         cluster.WithClient<DelayedFirecloud>(title, store => new DelayedResp(store, nodes));
