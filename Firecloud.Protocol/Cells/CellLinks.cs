@@ -193,13 +193,13 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (_links.Count == 0 || nowMs < _nextHeartbeatMs)
             return;
         _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
-        // Each periodic refresh requests the cluster map from just one member, in round-robin order, so that the cost does not
-        // grow with the number of healthy cells.
+        // Each periodic refresh requests the cluster map from just one serving member, in round-robin order, so that the cost
+        // does not grow with the number of healthy cells. Only such a member can report that a silent cell has been removed.
         var isRefresh = ++_rounds % RoundsPerRefresh == 0;
-        var refreshed = isRefresh ? _rounds / RoundsPerRefresh % _byAddress.Count : -1;
+        var refreshed = isRefresh ? _rounds / RoundsPerRefresh % Math.Max(1, _links.Sum(link => link.Serving.Count)) : -1;
         foreach (var (link, member) in _byAddress.Values)
         {
-            if (refreshed-- == 0 || NeedsHeartbeat(link, member, isRefresh))
+            if ((link.Serving.Contains(member) && refreshed-- == 0) || NeedsHeartbeat(link, member, isRefresh))
                 SendHeartbeat(link, member);
         }
         foreach (var link in _links)

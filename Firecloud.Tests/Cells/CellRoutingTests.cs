@@ -222,6 +222,24 @@ public sealed class CellRoutingTests
         Assert.False(_links.Contains(OtherMaster));
     }
 
+    [Fact]
+    public void Every_refresh_of_the_cluster_map_reaches_a_serving_member_while_another_cell_is_silent()
+    {
+        var home = CreateMap().Cells[0].Configuration.WithPlacement(new Placement(0, CreateMap()));
+        _links.LinkHome(_ => true, nowMs: 0);
+        for (var nowMs = 250; nowMs <= 16_000; nowMs += 250)
+        {
+            _links.Outbox.Clear();
+
+            _links.OnTick(nowMs);
+
+            if (nowMs % 2000 == 0)
+                Assert.Single(_links.Outbox, message => _links.IsHome(message.To));
+            foreach (var (index, member) in GetMembers(0).Index())
+                _links.TryHandle(member, new ConfigurationReply(index, home, new SizeLimits(100, 100), Ready: true));
+        }
+    }
+
     private static Reply CreateReply(Request request, ReplyStatus status) =>
         new()
         {
