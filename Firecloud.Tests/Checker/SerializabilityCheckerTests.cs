@@ -174,6 +174,15 @@ public sealed class SerializabilityCheckerTests
         Assert.Equal(Verdict.Undecided, SerializabilityChecker.Check(Anomalies["long fork"], maxSteps: 1).Verdict);
 
     [Fact]
+    public void Checker_retracts_an_early_write_without_trying_all_orders_of_the_later_ones()
+    {
+        var others = Enumerable.Range(1, 30).Select(i => Done(2, 4, Write("a", $"{i}")));
+        HistoryTransaction[] history = [Done(1, 3, Write("a", "last")), .. others, Done(5, 6, Read("a", "last"))];
+
+        Assert.Equal(Verdict.Ok, SerializabilityChecker.Check(history, maxSteps: 10_000).Verdict);
+    }
+
+    [Fact]
     public void Checker_agrees_with_the_linearizability_checker_when_every_transaction_has_one_operation()
     {
         var (random, valid) = (new Random(1), 0);

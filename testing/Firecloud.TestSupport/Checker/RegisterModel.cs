@@ -176,7 +176,7 @@ internal sealed class RegisterModel(bool useVersions)
         return text is null || long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number);
     }
 
-    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
+    public static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
 
     private bool TryApplyVersion(Operation o, RegisterState state, string? value, bool wrote, out RegisterState next)
     {

@@ -22,6 +22,7 @@ public sealed class SerializabilityChecker
     private readonly HistoryTransaction[] _done;
     private readonly HistoryTransaction[] _unknown;
     private readonly ProgramOrder _programOrder;
+    private readonly ObservedValues _observed;
 
     // For each visited search position, the sets of unknown-outcome transactions that were consumed to reach it. A transaction is
     // consumed once it, or a later transaction on the same connection, has taken effect.
@@ -36,6 +37,7 @@ public sealed class SerializabilityChecker
         _done = [.. all.Where(t => t.Outcome == Outcome.Done)];
         _unknown = [.. all.Where(t => t.Outcome == Outcome.Unknown && !IsReadOnly(t))];
         _programOrder = new ProgramOrder(_done, _unknown);
+        _observed = new ObservedValues(_done, _unknown);
         _maxSteps = maxSteps;
         foreach (var operation in all.SelectMany(t => t.Operations))
             _keyIndexes.TryAdd(operation.Key, _keyIndexes.Count);
@@ -91,7 +93,8 @@ public sealed class SerializabilityChecker
             // would prevent an earlier unknown-outcome transaction on the same connection from taking effect.
             if (keys == position.Keys && IsReadOnly(_done[i]) && nextUsed == usedUnknown)
                 return Search(next, usedUnknown, first);
-            candidates.Add((_done[i].Return, next, nextUsed));
+            if (!LosesValue(_done[i], position, next, nextUsed))
+                candidates.Add((_done[i].Return, next, nextUsed));
         }
         foreach (var (_, next, nextUsed) in candidates.OrderBy(candidate => candidate.Return))
         {
@@ -105,7 +108,9 @@ public sealed class SerializabilityChecker
                 continue;
             if (Apply(_unknown[i], position.Keys) is not { } keys || keys == position.Keys)
                 continue;
-            if (Search(position with { Keys = keys }, usedUnknown | predecessors.Unknown | (BigInteger.One << i), first))
+            var next = position with { Keys = keys };
+            var nextUsed = usedUnknown | predecessors.Unknown | (BigInteger.One << i);
+            if (!LosesValue(_unknown[i], position, next, nextUsed) && Search(next, nextUsed, first))
                 return true;
         }
         return false;
@@ -117,6 +122,14 @@ public sealed class SerializabilityChecker
     // Versions only increase, so a transaction that reported a lower version than a key already has can never be ordered.
     private bool IsOvertaken(HistoryTransaction transaction, RegisterState[] keys) =>
         transaction.Operations.Any(o => o.ReportedVersion is { } version && !keys[_keyIndexes[o.Key]].CanBeAt(version));
+
+    // Without this check, a write that is ordered too early is retracted only after all orders of its successors have failed.
+    private bool LosesValue(HistoryTransaction transaction, Position before, Position after, BigInteger usedUnknown) =>
+        transaction.Operations.Any(operation =>
+            before.Keys[_keyIndexes[operation.Key]].Value is { } value
+            && after.Keys[_keyIndexes[operation.Key]].Value != value
+            && _observed.IsLost(operation.Key, value, after.Ordered, usedUnknown)
+        );
 
     // Records a visit to a search position. Returns false if the visit is redundant, because an earlier visit had at least the
     // same unknown-outcome transactions still available.
