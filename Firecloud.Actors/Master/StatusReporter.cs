@@ -62,6 +62,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
         {
             Node = _node.Self,
             Address = _node.GetMemberAddress(_node.Self),
+            Zone = _node.Settings.Control.Zone,
             State = view?.State switch
             {
                 NodeState.Voting => "voting",

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Cells;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -15,12 +16,8 @@ internal sealed class ControlSettings
         MoveIntervalMs = reader.ReadMilliseconds("advanced.control.move-interval", 0, DayMs);
         Interval = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("advanced.control.interval", 50, 60_000));
         var zone = reader.ReadString("zone");
-        if (zone.Length > 63 || !zone.All(c => char.IsAsciiLetterOrDigit(c) || c is '-' or '_' or '.'))
-            throw reader.InvalidSetting(
-                "zone",
-                zone,
-                "not a valid name. Use at most 63 letters, digits, hyphens, underscores and dots."
-            );
+        if (!Zones.IsValidName(zone))
+            throw reader.InvalidSetting("zone", zone, $"not a valid name. {Zones.NameRule}");
         Zone = zone.Length == 0 ? null : zone;
     }
 

@@ -1,5 +1,3 @@
-using Firecloud.Protocol.Cells;
-
 namespace Firecloud.Host.Doctor;
 
 /// <summary>Diagnoses problems in a scaled-out cluster that affect a whole cell (replica group) or the control plane.</summary>
@@ -66,14 +64,6 @@ internal static class CellChecks
                 cell,
                 $"A move of {cell.Status.Importing + cell.Status.Exporting} shards in which cell {cell.Id} takes part may be stuck, because {obstacle}.",
                 "Repair the cell. A move cannot be aborted, and the keys that have not been copied need both cells until it finishes."
-            );
-        }
-        if (Zones.FindCriticalZone(CellPlanner.GetZones(cell.Status, cluster.Inventory)) is { } zone)
-        {
-            yield return Report(
-                cell,
-                $"Cell {cell.Id} loses its quorum if zone '{zone}' fails.",
-                "Spread the members over at least three zones with 'firecloud member replace', and keep the master alone in its zone."
             );
         }
     }

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
@@ -38,6 +39,7 @@ internal static class ClusterChecks
         [
             .. FindFaults(nodes, cells),
             .. cells is null ? [] : CellChecks.FindRisks(cells),
+            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cell => FindCriticalZone([.. cell])),
             .. FindMismatches(
                 responding,
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
@@ -194,6 +196,21 @@ internal static class ClusterChecks
                 "Start the members that the change is waiting for, or abort the change with 'firecloud member abort'."
             );
         }
+    }
+
+    private static IEnumerable<Finding> FindCriticalZone(List<NodeProbeResult> cell)
+    {
+        var members = cell.MaxBy(n => n.Status!.Epoch)!.Status!.Members;
+        if (Zones.FindCriticalZone([.. members.Select(member => (GetZone(member), member.Votes))]) is not { } zone)
+            yield break;
+        var affected = members.Where(member => GetZone(member) == zone).Select(member => member.Address).ToList();
+        yield return new Finding(
+            affected[0],
+            $"No quorum remains if zone '{zone}' fails, which contains {string.Join(", ", affected)}.",
+            $"{Zones.Remedy} Use 'firecloud member replace' or 'firecloud master move'."
+        );
+
+        string? GetZone(MemberStatus member) => NodeProbeResult.Find(cell, member.Address).Status?.Zone;
     }
 
     private static IEnumerable<Finding> FindClusterIdMismatches(List<NodeProbeResult> nodes)

@@ -44,6 +44,21 @@ public sealed class InitCommandTests : IDisposable
         Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));
     }
 
+    [Theory]
+    [InlineData("x,y,y,z", 0, "^$")]
+    [InlineData("x,y,z,x", 0, "no quorum remains if zone 'x' fails")]
+    [InlineData("x,y,z", 2, "List 4, one for each machine")]
+    [InlineData("x,y,y,z/1", 2, "'z/1' is not a valid name")]
+    public async Task Init_sets_the_zones_and_warns_if_one_holds_the_quorum(string zones, int exitCode, string errors)
+    {
+        var run = await Command.RunAsync(Command.Host("init", _directory, "a", "b", "c", "d", "--zones", zones));
+
+        Assert.Equal(exitCode, run.ExitCode);
+        Assert.Matches(errors, run.Errors);
+        var configs = Directory.GetDirectories(_directory).Order().Select(d => ConfigFiles.Read($"{d}/firecloud.conf"));
+        Assert.Equal(exitCode == 0 ? zones : "", string.Join(',', configs.Select(c => NodeSettings.From(c).Control.Zone)));
+    }
+
     [Fact]
     public async Task Init_gives_the_nodes_of_one_machine_their_own_ports_and_directories()
     {

@@ -161,6 +161,9 @@ internal sealed record NodeStatus
     /// <summary>Gets the node's address as <c>host:port</c>.</summary>
     public required string Address { get; init; }
 
+    /// <summary>Gets the failure zone of the node, or null if none is configured.</summary>
+    public string? Zone { get; init; }
+
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 

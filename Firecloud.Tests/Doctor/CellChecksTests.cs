@@ -47,13 +47,6 @@ public sealed class CellChecksTests
         ["a:1 No member has joined the control plane"] = (Healthy with { ControlPlane = null }, ""),
         ["a:1 No node runs the balancer"] = (Healthy with { ControlPlane = Control with { BalancerNode = null } }, ""),
         ["a:1 The cluster has no reachable spare"] = (NoSpare, "z"),
-        ["x:1 Cell 1 loses its quorum if zone 'east' fails."] = (
-            Healthy with
-            {
-                ControlPlane = Control with { Nodes = [new("x:1", "east", false, true, 0), new("y:1", "east", false, true, 0)] },
-            },
-            ""
-        ),
     };
 
     public static TheoryData<string> Problems { get; } = [.. Cases.Keys];

@@ -171,6 +171,26 @@ public sealed class ClusterChecksTests
         Assert.Equal(["a:1", "b:1", "added:1"], survey.Nodes.Select(n => n.Node));
     }
 
+    [Theory]
+    [InlineData("abbc", null)]
+    [InlineData("----", null)]
+    [InlineData("abca", "No quorum remains if zone 'a' fails, which contains n0:1, n3:1.")]
+    [InlineData("-bbb", "No quorum remains if zone 'b' fails, which contains n1:1, n2:1, n3:1.")]
+    public void Doctor_reports_a_zone_whose_loss_ends_the_quorum(string zones, string? expected)
+    {
+        MemberStatus[] members =
+        [
+            .. Enumerable.Range(0, 4).Select(i => CreateMemberStatus(i, $"n{i}:1") with { Votes = i == 0 ? 2 : 1 }),
+        ];
+        var statuses = members.Zip(zones, (member, zone) =>
+            Healthy with { Node = member.Node, Address = member.Address, Members = members, Zone = zone == '-' ? null : $"{zone}" }
+        );
+
+        var findings = ClusterChecks.FindProblems([.. statuses.Select(status => CreateProbeResult(status.Address, status))]);
+
+        Assert.Equal(expected, findings.SingleOrDefault()?.Problem);
+    }
+
     private static NodeProbeResult CreateProbeResult(string node, NodeStatus? status) => new(node, status, Now, Now + 10);
 
     private static NodeStatus WithMemoryStore(int usedMiB) =>

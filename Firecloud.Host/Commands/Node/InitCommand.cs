@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
@@ -41,6 +42,12 @@ internal static class InitCommand
         HelpName = "FILE",
     };
 
+    private static readonly Option<string?> ZonesOption = new("--zones")
+    {
+        Description = "The comma-separated failure zones of the machines, in the same order. The master needs a zone of its own.",
+        HelpName = "LIST",
+    };
+
     public static Command Create()
     {
         var command = new Command(
@@ -49,6 +56,7 @@ internal static class InitCommand
         );
         command.Arguments.Add(OutputDirectoryArgument);
         command.Arguments.Add(MachinesArgument);
+        command.Options.Add(ZonesOption);
         command.Options.Add(DataDirectoryOption);
         command.Options.Add(SecretFileOption);
         command.SetAction(parseResult =>
@@ -60,7 +68,11 @@ internal static class InitCommand
                 var machines = parseResult.GetValue(MachinesArgument)!;
                 var members = MachineAddresses.Parse(machines);
                 var secret = LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption));
-                WriteFiles(outputDirectory, machines, members, parseResult.GetValue(DataDirectoryOption), secret, directories);
+                var zones = ParseZones(parseResult.GetValue(ZonesOption), members.Count);
+                var data = parseResult.GetValue(DataDirectoryOption);
+                WriteFiles(outputDirectory, machines, members, zones, data, secret, directories);
+                if (Zones.FindCriticalZone([.. zones.Zip(GetVotes(members.Count))]) is { } critical)
+                    Printer.PrintError($"Warning: no quorum remains if zone '{critical}' fails. {Zones.Remedy}");
             }
             catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
             {
@@ -74,6 +86,22 @@ internal static class InitCommand
         });
         return command;
     }
+
+    private static string?[] ParseZones(string? list, int machines)
+    {
+        if (list is null)
+            return new string?[machines];
+        var zones = list.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
+        if (zones.Length != machines)
+            throw new ConfigurationException($"--zones {list} does not match the machines. List {machines}, one for each machine.");
+        if (Array.Find(zones, zone => !Zones.IsValidName(zone)) is { } invalid)
+            throw new ConfigurationException($"'{invalid}' is not a valid name of a zone. {Zones.NameRule}");
+        return zones;
+    }
+
+    // If the number of members is even, the first member gets a second vote to break ties.
+    private static IEnumerable<int> GetVotes(int members) =>
+        Enumerable.Range(0, members).Select(i => i == 0 && members % 2 == 0 ? 2 : 1);
 
     private static bool TryDelete(List<string> directories)
     {
@@ -111,6 +139,7 @@ internal static class InitCommand
         string outputDirectory,
         string[] machines,
         List<Member> members,
+        string?[] zones,
         string? dataDirectory,
         string secret,
         List<string> directories
@@ -120,8 +149,6 @@ internal static class InitCommand
             throw new ConfigurationException(
                 $"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents."
             );
-        // If the number of members is even, give the first member a second vote to break ties.
-        var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);
         var areHostsUnique = members.Select(m => m.Host).Distinct().Count() == members.Count;
         var password = RandomNumberGenerator.GetHexString(32, lowercase: true);
         var hash = PasswordHash.Create(password);
@@ -155,7 +182,9 @@ internal static class InitCommand
                   # The zero-based index of this node in the members list.
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
-                  votes = [{{string.Join(", ", votes)}}]
+                  votes = [{{string.Join(", ", GetVotes(members.Count))}}]
+                  # The failure zone of this machine, such as its rack. A node without a zone counts as a zone of its own.
+                  zone = {{Hocon.Quote(zones[i] ?? "")}}
                   storage.data-dir = {{Hocon.Quote(data)}}
                   # If a firewall separates the nodes, set the UDP port of the control plane and open it.
                   # control.port = 8908

@@ -115,6 +115,14 @@ function findCriticalMembers() {
     return healthy.filter(m => Math.min(votes, status.votesReachable) - m.votes < status.votesNeeded).map(m => m.address);
 }
 
+// Describes a zone whose loss would leave the other members without a quorum.
+function describeCriticalZone() {
+    const members = localNode?.status?.members ?? [], countVotes = group => group.reduce((sum, m) => sum + m.votes, 0);
+    const zones = Map.groupBy(members, m => nodes.find(n => n.address === m.address)?.status?.zone);
+    const [zone] = [...zones].find(([name, group]) => name && 2 * countVotes(group) >= countVotes(members)) ?? [];
+    return zone && `No quorum remains if zone “${zone}” fails.`;
+}
+
 const formatVotes = status => `reachable votes: ${status.votesReachable}, quorum: ${status.votesNeeded}`;
 
 function summarize(routes) {
@@ -129,8 +137,9 @@ function summarize(routes) {
     if (lost.length)
         return { severity: "bad", text: `This node cannot reach a quorum of ${formatList(lost.map(c => "cell " + c.id))}.` };
     const unhealthy = nodes.filter(n => !n.status?.serving || n.status.state !== "voting" || n.status.health?.problem);
-    const risk = findCriticalMembers().length > 0 && (nodes.length === 1 ? "A single-node cluster cannot tolerate a failure."
+    const memberRisk = findCriticalMembers().length > 0 && (nodes.length === 1 ? "A single-node cluster cannot tolerate a failure."
         : `${unhealthy.length ? "Another" : "A single"} member failure could stop the cluster.`);
+    const risk = [memberRisk, describeCriticalZone()].filter(Boolean).join(" ");
     if (unhealthy.length) {
         const count = serving === 0 ? "No node is serving."
             : `${serving} of ${pluralize(nodes.length, "node")} ${serving === 1 ? "is" : "are"} serving.`;
