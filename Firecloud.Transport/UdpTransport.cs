@@ -138,11 +138,11 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         {
             throw new RemoteTransportException(dependencyError, null);
         }
-        var endpoint = $"{_settings.Hostname}:{_settings.Port}";
+        var endpoint = $"{_settings.BindHostname}:{_settings.Port}";
         UdpNode node;
         try
         {
-            var bindAddress = (await HostNames.ResolveAsync(_settings.Hostname).ConfigureAwait(false))[0];
+            var bindAddress = (await HostNames.ResolveAsync(_settings.BindHostname).ConfigureAwait(false))[0];
             _settings.RequireSecretUnlessLoopback(bindAddress);
             node = new UdpNode(_settings, System, bindAddress, _log);
         }
@@ -158,7 +158,8 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         {
             throw new RemoteTransportException(
                 $"Cannot bind UDP address {endpoint} ({e.SocketErrorCode}). Configure an IP address "
-                    + "or host name of this machine in akka.remote.firecloud-udp.hostname (for a Firecloud node, in firecloud.members).",
+                    + "or host name of this machine in akka.remote.firecloud-udp.hostname (for a Firecloud node, in firecloud.members), "
+                    + "or in akka.remote.firecloud-udp.bind-hostname if it differs from the advertised one.",
                 e
             );
         }

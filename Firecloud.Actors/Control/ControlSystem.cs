@@ -136,6 +136,7 @@ internal sealed class ControlSystem
               stdout-loglevel = {{level}}
               remote.firecloud-udp {
                 hostname = {{Hocon.Quote(settings.Address.Host)}}
+                bind-hostname = {{Hocon.Quote(node.GetString($"{UdpSettings.Section}.bind-hostname", ""))}}
                 port = {{settings.Control.Port}}
               }
               cluster {

@@ -106,7 +106,7 @@ internal static class MachineChecks
         var transport = new UdpSettings(config);
         try
         {
-            var host = (await HostNames.ResolveAsync(transport.Hostname))[0];
+            var host = (await HostNames.ResolveAsync(transport.BindHostname))[0];
             transport.RequireSecretUnlessLoopback(host);
             var requestedBytes = transport.ReceiveBufferBytes;
             var endpoint = new IPEndPoint(host, transport.Port);

@@ -43,9 +43,15 @@ internal sealed class NodeLog : AkkaLog
     protected override void Write(LogEvent logEvent, string suffix)
     {
         var (id, text) = SplitEventId($"{logEvent.Message}{suffix}");
-        Factory
-            .CreateLogger(GetCategory(logEvent.LogSource))
-            .Log(GetLogLevel(logEvent), id, text, logEvent.Cause, (state, _) => state);
+        try
+        {
+            var logger = Factory.CreateLogger(GetCategory(logEvent.LogSource));
+            logger.Log(GetLogLevel(logEvent), id, text, logEvent.Cause, (state, _) => state);
+        }
+        catch (ObjectDisposedException)
+        {
+            // An actor system that has failed to start still logs after the host has stopped and has reported the cause.
+        }
     }
 
     /// <summary>

@@ -8,6 +8,7 @@ using Firecloud.Server;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Web;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
@@ -48,7 +49,7 @@ internal sealed class NodeService(
         // The replica and the compilation of cold code block pool threads. The pool replaces a blocked thread only after half a
         // second, and on a small machine, requests and heartbeats would wait meanwhile.
         ThreadPool.SetMinThreads(Environment.ProcessorCount + BlockingThreads, Environment.ProcessorCount);
-        await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
+        await HostNameResolution.WaitUntilResolvableAsync(new UdpSettings(config).BindHostname, _log, cancellationToken);
         cancellationToken.ThrowIfCancellationRequested();
         if (settings.Join is not null)
         {

@@ -110,6 +110,23 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForTextAsync(page, "#summary", "All 4 nodes are serving.");
     }
 
+    [ConditionalFact(Needs.Chromium)]
+    public async Task Web_UI_warns_of_a_zone_whose_loss_ends_the_quorum()
+    {
+        const string Settings = "firecloud.zone = east\nfirecloud.http.listen = \"127.0.0.1:0\"";
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
+        var server = await cluster.StartWebServerAsync(0);
+        using var playwright = await Playwright.CreateAsync();
+        await using var browser = await playwright.Chromium.LaunchAsync(
+            new() { ExecutablePath = Command.Find("chromium"), Args = ["--no-sandbox"] }
+        );
+        var page = await browser.NewPageAsync();
+
+        await page.GotoAsync($"http://{server.Address}");
+
+        await WaitForTextAsync(page, "#top[data-severity='warn'] #summary", "No quorum remains if zone “east” fails.");
+    }
+
     private static Task WaitForTextAsync(IPage page, string selector, string text) =>
         page.Locator(selector).Filter(new() { HasText = text }).First.WaitForAsync();
 

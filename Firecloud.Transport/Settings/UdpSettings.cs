@@ -41,6 +41,9 @@ internal sealed class UdpSettings
         Hostname = HostPort.Normalize(reader.ReadString("hostname"));
         if (Hostname.Length is 0 or > 253)
             throw reader.InvalidSetting("hostname", Hostname, "must be an IP address or a host name.");
+        BindHostname = reader.ReadString("bind-hostname") is { Length: > 0 } bind ? HostPort.Normalize(bind) : Hostname;
+        if (BindHostname.Length is 0 or > 253)
+            throw reader.InvalidSetting("bind-hostname", BindHostname, "must be an IP address or a host name.");
         Port = reader.ReadInt("port", 0, 65_535);
         FastPath = reader.ReadBoolean("fast-path");
         Members = [.. reader.ReadMembers("members").Select(member => $"{member.Host}:{member.Port}")];
@@ -77,7 +80,7 @@ internal sealed class UdpSettings
         Ring = Secrets.Read(config);
         if (Ring is { Clients.Count: > 0 })
             RequireClientRestrictions();
-        if (IPAddress.TryParse(Hostname, out var bindAddress))
+        if (IPAddress.TryParse(BindHostname, out var bindAddress))
             RequireSecretUnlessLoopback(bindAddress);
     }
 
@@ -89,7 +92,7 @@ internal sealed class UdpSettings
         ConfigurationFactory.FromResource("Firecloud.Transport.udp-transport.conf", typeof(UdpSettings).Assembly);
 
     /// <summary>Verifies that a secret is configured if the transport listens on a non-loopback address.</summary>
-    /// <param name="bindAddress">The IP address to which <see cref="Hostname"/> resolves.</param>
+    /// <param name="bindAddress">The IP address to which <see cref="BindHostname"/> resolves.</param>
     /// <exception cref="ConfigurationException">
     /// The address is not a loopback address, no secret is configured, and allow-insecure is off.
     /// </exception>
@@ -98,7 +101,7 @@ internal sealed class UdpSettings
         if (Ring is not null || AllowInsecure || IPAddress.IsLoopback(bindAddress))
             return;
         throw new ConfigurationException(
-            $"{Section}.hostname = {Hostname}: without a secret, the transport may only listen on a loopback address "
+            $"{Section}.{BindSetting} = {BindHostname}: without a secret, the transport may only listen on a loopback address "
                 + "(127.0.0.1), because anyone who can reach the port could read and write all data. "
                 + $"Set {Secrets.Section}.secrets = [\"file:PATH\"] "
                 + "with the same secret on all nodes (generate one with: firecloud new-secret), or set allow-insecure = on if the network "
@@ -106,7 +109,11 @@ internal sealed class UdpSettings
         );
     }
 
+    /// <summary>Gets the name of the setting that has supplied <see cref="BindHostname"/>.</summary>
+    public string BindSetting => BindHostname == Hostname ? "hostname" : "bind-hostname";
+
     public string Hostname { get; }
+    public string BindHostname { get; }
     public int Port { get; }
     public int MaximumFrameBytes { get; }
     public int MaxDatagramLoopbackBytes { get; }

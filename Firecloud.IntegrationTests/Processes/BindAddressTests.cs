@@ -1,0 +1,44 @@
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Tests a node whose advertised address does not belong to its machine.</summary>
+public sealed class BindAddressTests
+{
+    private readonly Dictionary<string, string> _settings = new()
+    {
+        ["FIRECLOUD__NODE"] = "0",
+        ["FIRECLOUD__MEMBERS"] = $"192.0.2.1:{FreePorts.Udp(1)[0]}",
+        ["FIRECLOUD__VOTES"] = "1",
+        ["FIRECLOUD__STORAGE__KIND"] = "memory",
+        ["FIRECLOUD__SECURITY__ALLOW_INSECURE"] = "on",
+    };
+
+    [Fact]
+    public async Task Failed_start_ends_with_its_cause()
+    {
+        await using var node = ServerProcess.Start(Command.Host("serve").WithEnvironment(_settings));
+
+        await node.WaitForExitAsync();
+
+        Assert.Matches("failed to start: Cannot bind UDP address 192.0.2.1.*bind-hostname", node.Log.Split('\n')[^1]);
+        Assert.DoesNotContain("disposed", node.Log, StringComparison.OrdinalIgnoreCase);
+    }
+
+    [Fact]
+    public async Task Node_serves_at_its_bind_address()
+    {
+        var port = FreePorts.Tcp(1)[0];
+        _settings["AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME"] = "127.0.0.1";
+        _settings["FIRECLOUD__RESP__LISTEN"] = $"127.0.0.1:{port}";
+
+        await using var node = ServerProcess.Start(Command.Host("serve").WithEnvironment(_settings));
+
+        await Polling.UntilAsync(() => !node.IsRunning || node.Log.Contains("Listening for Redis", StringComparison.Ordinal));
+        await using var redis = await RespTestClient.ConnectAsync(port);
+        Assert.Equal("+OK", await redis.ExecuteAsync("SET", "key", "value"));
+    }
+}
