@@ -36,6 +36,10 @@ dotnet_load() {
     done
 }
 
+# Prometheus runs on another machine.
+ssh root@10.0.0.2 curl -fsS -o /dev/null --cacert $cluster/ca.crt -u "admin:$(< $cluster/10.0.0.1/admin-password)" \
+    https://10.0.0.1:9808/metrics
+
 trap 'touch $cluster/stop; wait' EXIT
 ssh root@10.0.0.1 /opt/firecloud/firecloud client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
 # Python would otherwise parse all trusted certificates of the system for each connection.

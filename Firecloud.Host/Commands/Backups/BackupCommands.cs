@@ -18,7 +18,9 @@ namespace Firecloud.Host.Commands.Backups;
 /// </summary>
 internal static class BackupCommands
 {
-    private const string PartlyWritten = "Some keys may have been written. Run the command again, adding --resume for a restore.";
+    // The source of a transfer may have changed since its keys were written, which makes them differ.
+    private const string PartlyWritten =
+        "Some keys may have been written. Run the command again, adding --resume for a restore, or --overwrite for a copy from or to Redis.";
 
     public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
         [
