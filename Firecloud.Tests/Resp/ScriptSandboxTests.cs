@@ -61,6 +61,8 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
             "math",
             "bit",
             "cjson",
+            "cmsgpack",
+            "struct",
             "redis",
             "__join",
             "__len51",
@@ -157,9 +159,11 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.pcall('SET', '', 'x')", "empty")]
     [InlineData("redis.pcall('INCRBYFLOAT', KEYS[1], '1e30')", "-1e28 to 1e28")]
     [InlineData("redis.pcall('SELECT', 1)", "only database 0")]
-    [InlineData("cmsgpack.pack(1)", "cmsgpack.pack, which Firecloud does not provide")]
-    [InlineData("struct.pack('b', 1)", "struct.pack")]
-    [InlineData("coroutine.wrap(type)", "coroutine.wrap")]
+    [InlineData("local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)", Instructions)]
+    [InlineData("local s, t = string.rep('x', 1e6), {} for i = 1, 1000 do t[i] = s end cmsgpack.pack(t)", Memory)]
+    [InlineData("cmsgpack.unpack(string.rep('\\145', 1e6))", Memory)]
+    [InlineData("struct.size(string.rep(' ', 1e6))", Instructions)]
+    [InlineData("coroutine.wrap(type)", "coroutine.wrap, which Firecloud does not provide")]
     [InlineData("os.clock()", "os.clock")]
     [InlineData("load('return 1')", "uses load,")]
     [InlineData("loadstring('return 1')", "uses loadstring")]

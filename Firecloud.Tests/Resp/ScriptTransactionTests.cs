@@ -99,7 +99,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
 
     [Theory]
     [InlineData("while true do end", "instructions")]
-    [InlineData("redis.pcall('SET', 'undeclared', 1) cmsgpack.pack(1)", "cmsgpack")]
+    [InlineData("redis.pcall('SET', 'undeclared', 1) os.clock()", "os.clock")]
     public async Task EXEC_writes_nothing_when_one_of_its_scripts_is_stopped(string script, string reason)
     {
         await using var client = await fixture.ConnectAsync();

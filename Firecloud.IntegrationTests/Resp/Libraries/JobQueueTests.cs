@@ -5,12 +5,15 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 
-/// <summary>Tests Celery and Sidekiq, whose workers wait for jobs with BRPOP.</summary>
+/// <summary>Tests the job queues whose workers wait for jobs with blocking pops.</summary>
 [Collection(nameof(SharedCluster))]
 [Trait("Category", "Soak")]
 public sealed class JobQueueTests(SharedCluster shared)
 {
     private const int Jobs = 2000;
+
+    [ConditionalFact(Needs.NpmPackages)]
+    public Task Bull_runs_every_job_once_when_the_master_is_killed() => RunAsync("node", "bull_jobs.mjs");
 
     [ConditionalFact(Needs.Celery)]
     public Task Celery_runs_every_job_once_when_the_master_is_killed() => RunAsync(Prerequisites.SystemPython, "celery_jobs.py");
@@ -18,7 +21,7 @@ public sealed class JobQueueTests(SharedCluster shared)
     [ConditionalFact(Needs.Sidekiq)]
     public Task Sidekiq_runs_every_job_once_when_the_master_is_killed() => RunAsync("ruby", "sidekiq_jobs.rb");
 
-    // Clients connect only to nodes that the test does not kill, because these libraries lose a job if a BRPOP response is lost.
+    // Clients connect only to nodes that the test does not kill, because a job is lost if the response to its BRPOP is lost.
     private async Task RunAsync(string interpreter, string script)
     {
         var cluster = await shared.HealthyAsync();

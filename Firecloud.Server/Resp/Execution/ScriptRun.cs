@@ -134,6 +134,10 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             return step;
         if (step == LuaStep.Hash)
             interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
+        else if (step == LuaStep.Pack)
+            interpreter.Pack();
+        else if (step == LuaStep.Unpack)
+            interpreter.Unpack();
         else if (command is not null)
             interpreter.Respond(Encode(command, interpreter.CallProtocol));
         // Large Lua objects can make the next step slow, so pause and move to the work queue instead of blocking other clients.

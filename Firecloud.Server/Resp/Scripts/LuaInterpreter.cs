@@ -12,7 +12,7 @@ using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The reason why a script has stopped running. The numbers are also defined in redis.lua.</summary>
+/// <summary>The reason why a script has stopped running. The Lua libraries repeat these numbers.</summary>
 internal enum LuaStep
 {
     /// <summary>The script has used up its time slice.</summary>
@@ -35,6 +35,12 @@ internal enum LuaStep
 
     /// <summary>The script needs a Redis feature that Firecloud lacks. The script has yielded the error message.</summary>
     Unsupported = 6,
+
+    /// <summary>The script has called cmsgpack.pack.</summary>
+    Pack = 7,
+
+    /// <summary>The script has called cmsgpack.unpack or one of its variants.</summary>
+    Unpack = 8,
 }
 
 /// <summary>A sandboxed Lua state, which runs one script at a time in short steps. It is not thread-safe.</summary>
@@ -71,7 +77,7 @@ internal sealed class LuaInterpreter : IDisposable
     private const string FinishSource = "io, os, package, require, dofile, loadfile, load, print = nil string.rep('x', 4096)";
 
     private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
-    private static readonly string[] LibraryNames = ["base", "patterns", "bit", "cjson", "redis"];
+    private static readonly string[] LibraryNames = ["base", "patterns", "bit", "cjson", "cmsgpack", "struct", "redis"];
 
     private readonly ScriptSettings _settings;
     private readonly LuaAlloc _allocate; // The fields keep the delegates alive while native code refers to them.
@@ -79,6 +85,7 @@ internal sealed class LuaInterpreter : IDisposable
     private readonly LuaHookFunction _stopHook;
     private readonly Lua _main;
     private readonly Lua _thread;
+    private readonly MessagePackItems _messagePack;
     private long _instructions;
     private long _resumedAt;
     private int _hookInterval;
@@ -102,6 +109,7 @@ internal sealed class LuaInterpreter : IDisposable
 #pragma warning restore CA1816
         _main.OpenLibs();
         _thread = _main.NewThread();
+        _messagePack = new MessagePackItems(_thread, settings, Reserve);
         Invariant.That(_main.LoadString(StopHookSource) == LuaStatus.OK);
         _main.PushCopy(1);
         Invariant.That(_main.PCall(1, 0, 0) == LuaStatus.OK);
@@ -221,6 +229,19 @@ internal sealed class LuaInterpreter : IDisposable
         _pushedValues = 1;
     }
 
+    /// <summary>Completes a call of <see cref="LuaStep.Pack"/>.</summary>
+    public void Pack() => Respond(_messagePack.Encode());
+
+    /// <summary>Completes a call of <see cref="LuaStep.Unpack"/>.</summary>
+    public void Unpack()
+    {
+        var input = GetRequest()[0];
+        var maxValues = _thread.ToInteger(-1);
+        _thread.SetTop(0);
+        _messagePack.Decode(input, maxValues);
+        _pushedValues = 2;
+    }
+
     /// <summary>Returns the response of a script that is done, encoded as RESP.</summary>
     public byte[] GetResponse() => _thread.ToBuffer(-1, callMetamethod: false);
 
@@ -298,11 +319,16 @@ internal sealed class LuaInterpreter : IDisposable
 
     private void Push(byte[] value)
     {
-        if (MemoryBytes + value.Length > _settings.MaxMemoryBytes && ++_refusedAllocations <= MaxRefusedAllocations)
-            _main.GarbageCollector(LuaGC.Collect, 0);
-        if (MemoryBytes + value.Length > _settings.MaxMemoryBytes)
-            throw CreateMemoryError(_settings);
+        Reserve(value.Length);
         _thread.PushBuffer(value);
+    }
+
+    private void Reserve(long bytes)
+    {
+        if (MemoryBytes + bytes > _settings.MaxMemoryBytes && ++_refusedAllocations <= MaxRefusedAllocations)
+            _main.GarbageCollector(LuaGC.Collect, 0);
+        if (MemoryBytes + bytes > _settings.MaxMemoryBytes)
+            throw CreateMemoryError(_settings);
     }
 
     private nint Allocate(nint userData, nint block, nuint oldSize, nuint newSize)

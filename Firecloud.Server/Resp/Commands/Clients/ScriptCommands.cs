@@ -16,8 +16,7 @@ internal static class ScriptCommands
         {
             Differences =
                 "Scripts are limited in size, instructions, time and memory, and a script that exceeds a limit writes nothing. The "
-                + "cmsgpack, struct and coroutine libraries and loadstring are missing. A script that calls a missing "
-                + "function or "
+                + "coroutine library and loadstring are missing. A script that calls a missing function or "
                 + "command also writes nothing, even with pcall. See [Lua scripts](../guides/lua.md).",
         },
         CreateSpec("EVAL_RO", CommandFlags.ReadOnly, "Runs a Lua script that must not write."),

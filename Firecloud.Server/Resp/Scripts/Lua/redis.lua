@@ -162,13 +162,11 @@ for library, names in pairs({
   _G = "gcinfo load loadstring",
   cjson = "decode_array_with_array_mt decode_invalid_numbers decode_max_depth encode_invalid_numbers encode_keep_buffer "
     .. "encode_max_depth encode_number_precision encode_sparse_array new",
-  cmsgpack = "pack unpack unpack_limit unpack_one",
   coroutine = "create resume running status wrap yield",
   math = "frexp",
   os = "clock",
   redis = "acl_check_cmd",
   string = "dump",
-  struct = "pack size unpack",
   table = "foreach foreachi setn",
 }) do
   local contents, prefix = globals, ""
