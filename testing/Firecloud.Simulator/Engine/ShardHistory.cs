@@ -55,6 +55,9 @@ internal sealed class KeyHistory(Key key)
     /// <summary>Gets the latest chosen record of each ballot, in ascending ballot order.</summary>
     public List<Record> Chosen { get; } = [];
 
+    /// <summary>Gets the records that are in a chosen record of the commit log.</summary>
+    public List<Record> Logged { get; } = [];
+
     public List<ObservedCall> Prepares { get; } = [];
 
     /// <summary>
@@ -102,10 +105,9 @@ internal sealed class WrittenRecord(KeyHistory key, Record record)
     public bool IsLogged { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether this record is chosen, or was superseded by a chosen record of the same key and ballot.
+    /// Gets a value indicating whether this record, or a later one of the same key and ballot, is chosen or logged.
     /// </summary>
-    public bool IsDecided =>
-        IsChosen || IsLogged || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
+    public bool IsDecided => IsChosen || IsLogged || Key.Chosen.Exists(IsSupersededBy) || Key.Logged.Exists(IsSupersededBy);
 
     public List<MemberResponse> GetAcks(uint epoch)
     {
@@ -120,6 +122,8 @@ internal sealed class WrittenRecord(KeyHistory key, Record record)
 
     public bool IsSameAs(Record other) =>
         ReferenceEquals(Record, other) || (Record.Modified == other.Modified && Record.Value.AsSpan().SequenceEqual(other.Value));
+
+    private bool IsSupersededBy(Record other) => other.Version > Record.Version && other.Version.Ballot == Record.Version.Ballot;
 }
 
 /// <summary>A request that a coordinator sent to the replicas. For a Prepare request, the responses are recorded too.</summary>

@@ -352,6 +352,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             var shard = Shard(key.Shard(_shards.Length));
             shard.Written.TryAdd(record.Version, new WrittenRecord(shard.GetOrAddKey(key), record));
             shard.Written[record.Version].IsLogged = true;
+            shard.GetOrAddKey(key).Logged.Add(record);
         }
         foreach (var dedupEntry in written.Record.RecentRequests)
         {
