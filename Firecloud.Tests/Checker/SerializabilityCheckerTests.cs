@@ -183,6 +183,15 @@ public sealed class SerializabilityCheckerTests
     }
 
     [Fact]
+    public void Checker_finds_a_violation_without_trying_all_subsets_of_the_unknown_writes()
+    {
+        var unknown = Enumerable.Range(1, 60).Select(i => Unknown(1, Write(i % 2 == 0 ? "a" : "b", $"{i}")));
+        HistoryTransaction[] history = [.. unknown, Done(3, 4, Write("a", "x")), Done(5, 6, Read("a", null))];
+
+        Assert.Equal(Verdict.Violation, SerializabilityChecker.Check(history, maxSteps: 100_000).Verdict);
+    }
+
+    [Fact]
     public void Checker_agrees_with_the_linearizability_checker_when_every_transaction_has_one_operation()
     {
         var (random, valid) = (new Random(1), 0);
@@ -199,10 +208,11 @@ public sealed class SerializabilityCheckerTests
     private static HistoryTransaction CreateRandomTransaction(Random random, int call)
     {
         var (key, value) = ($"{random.Next(2)}", $"{random.Next(2)}");
-        return random.Next(3) switch
+        return random.Next(4) switch
         {
             0 => Done(call, call + random.Next(10), Read(key, random.Next(2) == 0 ? null : value)),
             1 => Done(call, call + random.Next(10), Write(key, value)),
+            2 => Unknown(call, Write("0", value), Write("1", $"{random.Next(2)}")),
             _ => Unknown(call, Write(key, value)),
         };
     }
@@ -216,7 +226,7 @@ public sealed class SerializabilityCheckerTests
         bool SeesLastWrite(Operation o) =>
             o.Kind == OperationKind.Put
             || o.Response.Value
-                == order.Select(t => t.Operations[0]).LastOrDefault(w => w.Kind == OperationKind.Put && w.Key == o.Key)?.Value;
+                == order.SelectMany(t => t.Operations).LastOrDefault(w => w.Kind == OperationKind.Put && w.Key == o.Key)?.Value;
 
         return remaining.TrueForAll(t => t.Outcome == Outcome.Unknown)
             || remaining.Exists(next =>

@@ -2,7 +2,7 @@ using System.Numerics;
 
 namespace Firecloud.TestSupport.Checker;
 
-/// <summary>Finds the dead ends of a search for a serial order in which a value is gone before a transaction has read it.</summary>
+/// <summary>Finds the dead ends of a search for a serial order, in which a value is overwritten before it is read.</summary>
 /// <remarks>A set of transactions is a bit mask of indexes into the completed or the unknown-outcome transactions.</remarks>
 internal sealed class ObservedValues(HistoryTransaction[] done, HistoryTransaction[] unknown)
 {
@@ -39,10 +39,30 @@ internal sealed class ObservedValues(HistoryTransaction[] done, HistoryTransacti
         && operation.Response.Value == value
         && (RegisterModel.IsReadOnly(operation) || operation.Kind is OperationKind.PutReturningOld or OperationKind.DeleteReturningOld);
 
-    private static bool MayWrite(Operation operation, string value) =>
-        operation is { Kind: OperationKind.Increment, IsCertain: true, Response.Number: { } number }
-            ? RegisterModel.FormatNumber(number) == value
-            : operation.IsComputed || operation.Kind == OperationKind.Function || operation.Value == value;
+    private bool MayWrite(Operation operation, string value) =>
+        operation switch
+        {
+            { Kind: OperationKind.Increment, IsCertain: true, Response.Number: { } number } =>
+                RegisterModel.FormatNumber(number) == value,
+            { Kind: OperationKind.Increment } => MayResultFromIncrements(operation.Key, value),
+            _ => IsUnpredictable(operation) || operation.Value == value,
+        };
+
+    // Positive increments lead from a written number, or from 0, to a number that is larger by at most their sum.
+    private bool MayResultFromIncrements(string key, string value)
+    {
+        var operations = done.Concat(unknown).SelectMany(t => t.Operations).Where(o => o.Key == key).ToList();
+        if (operations.Exists(o => IsUnpredictable(o) || o is { Kind: OperationKind.Increment, Delta: <= 0 or > int.MaxValue }))
+            return true;
+        var sum = operations.Sum(o => o.Delta);
+        return RegisterModel.TryParseNumber(value, out var result)
+            && operations.Exists(o =>
+                RegisterModel.TryParseNumber(o.Value, out var start) && start < result && (Int128)result - start <= sum
+            );
+    }
+
+    private static bool IsUnpredictable(Operation operation) =>
+        operation.Kind is OperationKind.Append or OperationKind.SetRange or OperationKind.Function;
 
     private readonly record struct Uses(BigInteger Readers, BigInteger Writers, BigInteger UnknownWriters);
 }

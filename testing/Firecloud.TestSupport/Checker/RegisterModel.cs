@@ -170,7 +170,7 @@ internal sealed class RegisterModel(bool useVersions)
 
     private static bool WouldOverflow(long a, long b) => b > 0 ? a > long.MaxValue - b : a < long.MinValue - b;
 
-    private static bool TryParseNumber(string? text, out long number)
+    public static bool TryParseNumber(string? text, out long number)
     {
         number = 0;
         return text is null || long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number);

@@ -73,10 +73,10 @@ public sealed class SerializabilityChecker
         _longestPrefix = Math.Max(_longestPrefix, first);
         if (first == _done.Length)
             return true;
-        if (_steps > _maxSteps || !TryVisit(position, usedUnknown))
+        if (_steps > _maxSteps || !TryVisit(_visited, position, usedUnknown))
             return false;
         // A transaction can be next only if it was called before every remaining transaction returned.
-        var (earliestReturn, candidates) = (long.MaxValue, new List<(long Return, Position Next, BigInteger UsedUnknown)>());
+        var (earliestReturn, candidates) = (long.MaxValue, new List<int>());
         for (var i = first; i < _done.Length && _done[i].Call <= earliestReturn; i++)
         {
             if (Contains(position.Ordered, i))
@@ -84,36 +84,85 @@ public sealed class SerializabilityChecker
             if (IsOvertaken(_done[i], position.Keys))
                 return false;
             earliestReturn = Math.Min(earliestReturn, _done[i].Return);
-            var predecessors = _programOrder.OfDone[i];
-            if (!AreOrdered(predecessors, position) || Apply(_done[i], position.Keys) is not { } keys)
+            if (!AreOrdered(_programOrder.OfDone[i], position))
                 continue;
-            var next = new Position(position.Ordered | (BigInteger.One << i), keys);
-            var nextUsed = usedUnknown | predecessors.Unknown;
             // Append a valid read-only transaction to the order without trying alternatives. This shortcut is safe unless it
             // would prevent an earlier unknown-outcome transaction on the same connection from taking effect.
-            if (keys == position.Keys && IsReadOnly(_done[i]) && nextUsed == usedUnknown)
-                return Search(next, usedUnknown, first);
-            if (!LosesValue(_done[i], position, next, nextUsed))
-                candidates.Add((_done[i].Return, next, nextUsed));
+            var consumesNothing = (_programOrder.OfDone[i].Unknown & ~usedUnknown).IsZero;
+            if (consumesNothing && IsReadOnly(_done[i]) && Apply(_done[i], position.Keys) == position.Keys)
+                return Search(position with { Ordered = position.Ordered | (BigInteger.One << i) }, usedUnknown, first);
+            candidates.Add(i);
         }
-        foreach (var (_, next, nextUsed) in candidates.OrderBy(candidate => candidate.Return))
+        candidates = [.. candidates.OrderBy(i => _done[i].Return)];
+        return candidates.Exists(i => SearchAfter(i, position, usedUnknown, first))
+            || candidates.Exists(i =>
+                ApplyUnknown(FindRelevantUnknown(i, position, usedUnknown, earliestReturn), position, usedUnknown)
+                    .Any(before => SearchAfter(i, before.Position, before.UsedUnknown, first))
+            );
+    }
+
+    // Continues the search with the given completed transaction as the next one.
+    private bool SearchAfter(int index, Position position, BigInteger usedUnknown, int first)
+    {
+        if (Apply(_done[index], position.Keys) is not { } keys)
+            return false;
+        var next = new Position(position.Ordered | (BigInteger.One << index), keys);
+        var nextUsed = usedUnknown | _programOrder.OfDone[index].Unknown;
+        return !LosesValue(_done[index], position, next, nextUsed) && Search(next, nextUsed, first);
+    }
+
+    // Returns the unknown-outcome transactions that may have to precede a completed one, because a chain of shared keys or
+    // connections leads to it. All others can equally take effect later, or not at all if a put would overwrite them.
+    private List<int> FindRelevantUnknown(int index, Position position, BigInteger usedUnknown, long latestCall)
+    {
+        var available = Enumerable
+            .Range(0, _unknown.Length)
+            .Where(i => _unknown[i].Call <= latestCall && !Contains(usedUnknown, i))
+            .Where(i => AreOrdered(_programOrder.OfUnknown[i], position))
+            .ToList();
+        var (usedKeys, readKeys, relevant) = (new HashSet<string>(), new HashSet<string>(), new List<int>());
+        var predecessors = BigInteger.Zero;
+        Include(_done[index], _programOrder.OfDone[index]);
+        while (available.FindIndex(IsRelevant) is >= 0 and var found)
         {
-            if (Search(next, nextUsed, first))
-                return true;
+            relevant.Add(available[found]);
+            available.RemoveAt(found);
+            Include(_unknown[relevant[^1]], _programOrder.OfUnknown[relevant[^1]]);
         }
-        for (var i = 0; i < _unknown.Length && _unknown[i].Call <= earliestReturn; i++)
+        return relevant;
+
+        void Include(HistoryTransaction transaction, Predecessors earlier)
         {
-            var predecessors = _programOrder.OfUnknown[i];
-            if (Contains(usedUnknown, i) || !AreOrdered(predecessors, position))
-                continue;
-            if (Apply(_unknown[i], position.Keys) is not { } keys || keys == position.Keys)
-                continue;
-            var next = position with { Keys = keys };
-            var nextUsed = usedUnknown | predecessors.Unknown | (BigInteger.One << i);
-            if (!LosesValue(_unknown[i], position, next, nextUsed) && Search(next, nextUsed, first))
-                return true;
+            usedKeys.UnionWith(transaction.Operations.Select(o => o.Key));
+            readKeys.UnionWith(transaction.Operations.DistinctBy(o => o.Key).Where(o => o.Kind != OperationKind.Put).Select(o => o.Key));
+            predecessors |= earlier.Unknown;
         }
-        return false;
+
+        bool IsRelevant(int i) =>
+            Contains(predecessors, i)
+            || (_unknown[i].Operations is [var only] ? readKeys.Contains(only.Key) : _unknown[i].Operations.Any(o => usedKeys.Contains(o.Key)));
+    }
+
+    // Returns the positions to which the given unknown-outcome transactions can lead. The search is breadth-first, so that it
+    // does not extend a sequence if a part of that sequence has the same effect.
+    private IEnumerable<(Position Position, BigInteger UsedUnknown)> ApplyUnknown(List<int> indexes, Position start, BigInteger used)
+    {
+        var visited = new Dictionary<Position, List<BigInteger>> { [start] = [used] };
+        var queue = new Queue<(Position Position, BigInteger UsedUnknown)>([(start, used)]);
+        while (_steps <= _maxSteps && queue.TryDequeue(out var current))
+        {
+            foreach (var i in indexes)
+            {
+                if (Contains(current.UsedUnknown, i) || Apply(_unknown[i], current.Position.Keys) is not { } keys)
+                    continue;
+                var next = start with { Keys = keys };
+                var nextUsed = current.UsedUnknown | _programOrder.OfUnknown[i].Unknown | (BigInteger.One << i);
+                if (LosesValue(_unknown[i], current.Position, next, nextUsed) || !TryVisit(visited, next, nextUsed))
+                    continue;
+                queue.Enqueue((next, nextUsed));
+                yield return (next, nextUsed);
+            }
+        }
     }
 
     private static bool AreOrdered(Predecessors predecessors, Position position) =>
@@ -133,10 +182,10 @@ public sealed class SerializabilityChecker
 
     // Records a visit to a search position. Returns false if the visit is redundant, because an earlier visit had at least the
     // same unknown-outcome transactions still available.
-    private bool TryVisit(Position position, BigInteger usedUnknown)
+    private static bool TryVisit(Dictionary<Position, List<BigInteger>> visited, Position position, BigInteger usedUnknown)
     {
-        if (!_visited.TryGetValue(position, out var visits))
-            _visited.Add(position, visits = []);
+        if (!visited.TryGetValue(position, out var visits))
+            visited.Add(position, visits = []);
         if (visits.Exists(earlier => (earlier & usedUnknown) == earlier))
             return false;
         visits.RemoveAll(earlier => (earlier & usedUnknown) == usedUnknown);
