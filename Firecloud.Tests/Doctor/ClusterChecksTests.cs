@@ -183,7 +183,13 @@ public sealed class ClusterChecksTests
             .. Enumerable.Range(0, 4).Select(i => CreateMemberStatus(i, $"n{i}:1") with { Votes = i == 0 ? 2 : 1 }),
         ];
         var statuses = members.Zip(zones, (member, zone) =>
-            Healthy with { Node = member.Node, Address = member.Address, Members = members, Zone = zone == '-' ? null : $"{zone}" }
+            Healthy with
+            {
+                Node = member.Node,
+                Address = member.Address,
+                Members = members,
+                Zone = zone == '-' ? null : $"{zone}",
+            }
         );
 
         var findings = ClusterChecks.FindProblems([.. statuses.Select(status => CreateProbeResult(status.Address, status))]);

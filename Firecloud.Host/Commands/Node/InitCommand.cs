@@ -93,7 +93,9 @@ internal static class InitCommand
             return new string?[machines];
         var zones = list.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
         if (zones.Length != machines)
-            throw new ConfigurationException($"--zones {list} does not match the machines. List {machines}, one for each machine.");
+            throw new ConfigurationException(
+                $"--zones {list} does not match the machines. List {machines}, one for each machine."
+            );
         if (Array.Find(zones, zone => !Zones.IsValidName(zone)) is { } invalid)
             throw new ConfigurationException($"'{invalid}' is not a valid name of a zone. {Zones.NameRule}");
         return zones;

@@ -20,10 +20,17 @@ internal sealed class ObservedValues(HistoryTransaction[] done, HistoryTransacti
             uses = new(Find(done, key, value, HasRead), Find(done, key, value, MayWrite), Find(unknown, key, value, MayWrite));
             _uses.Add((key, value), uses);
         }
-        return !(uses.Readers & ~ordered).IsZero && (uses.Writers & ~ordered).IsZero && (uses.UnknownWriters & ~usedUnknown).IsZero;
+        return !(uses.Readers & ~ordered).IsZero
+            && (uses.Writers & ~ordered).IsZero
+            && (uses.UnknownWriters & ~usedUnknown).IsZero;
     }
 
-    private static BigInteger Find(HistoryTransaction[] transactions, string key, string value, Func<Operation, string, bool> matches)
+    private static BigInteger Find(
+        HistoryTransaction[] transactions,
+        string key,
+        string value,
+        Func<Operation, string, bool> matches
+    )
     {
         var found = BigInteger.Zero;
         foreach (var (index, transaction) in transactions.Index())
@@ -37,13 +44,16 @@ internal sealed class ObservedValues(HistoryTransaction[] done, HistoryTransacti
     private static bool HasRead(Operation operation, string value) =>
         operation is { IsCertain: true, Response.ValueKnown: true }
         && operation.Response.Value == value
-        && (RegisterModel.IsReadOnly(operation) || operation.Kind is OperationKind.PutReturningOld or OperationKind.DeleteReturningOld);
+        && (
+            RegisterModel.IsReadOnly(operation)
+            || operation.Kind is OperationKind.PutReturningOld or OperationKind.DeleteReturningOld
+        );
 
     private bool MayWrite(Operation operation, string value) =>
         operation switch
         {
-            { Kind: OperationKind.Increment, IsCertain: true, Response.Number: { } number } =>
-                RegisterModel.FormatNumber(number) == value,
+            { Kind: OperationKind.Increment, IsCertain: true, Response.Number: { } number } => RegisterModel.FormatNumber(number)
+                == value,
             { Kind: OperationKind.Increment } => MayResultFromIncrements(operation.Key, value),
             _ => IsUnpredictable(operation) || operation.Value == value,
         };

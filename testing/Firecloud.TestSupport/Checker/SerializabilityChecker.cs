@@ -134,18 +134,28 @@ public sealed class SerializabilityChecker
         void Include(HistoryTransaction transaction, Predecessors earlier)
         {
             usedKeys.UnionWith(transaction.Operations.Select(o => o.Key));
-            readKeys.UnionWith(transaction.Operations.DistinctBy(o => o.Key).Where(o => o.Kind != OperationKind.Put).Select(o => o.Key));
+            readKeys.UnionWith(
+                transaction.Operations.DistinctBy(o => o.Key).Where(o => o.Kind != OperationKind.Put).Select(o => o.Key)
+            );
             predecessors |= earlier.Unknown;
         }
 
         bool IsRelevant(int i) =>
             Contains(predecessors, i)
-            || (_unknown[i].Operations is [var only] ? readKeys.Contains(only.Key) : _unknown[i].Operations.Any(o => usedKeys.Contains(o.Key)));
+            || (
+                _unknown[i].Operations is [var only]
+                    ? readKeys.Contains(only.Key)
+                    : _unknown[i].Operations.Any(o => usedKeys.Contains(o.Key))
+            );
     }
 
     // Returns the positions to which the given unknown-outcome transactions can lead. The search is breadth-first, so that it
     // does not extend a sequence if a part of that sequence has the same effect.
-    private IEnumerable<(Position Position, BigInteger UsedUnknown)> ApplyUnknown(List<int> indexes, Position start, BigInteger used)
+    private IEnumerable<(Position Position, BigInteger UsedUnknown)> ApplyUnknown(
+        List<int> indexes,
+        Position start,
+        BigInteger used
+    )
     {
         var visited = new Dictionary<Position, List<BigInteger>> { [start] = [used] };
         var queue = new Queue<(Position Position, BigInteger UsedUnknown)>([(start, used)]);
