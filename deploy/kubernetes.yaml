@@ -132,6 +132,9 @@ spec:
           env:
             - name: FIRECLOUD__NODE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+            # DNS can still have the address of the previous pod.
+            - name: AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - name: FIRECLOUD__MEMBERS
               value: firecloud-0.firecloud:8808,firecloud-1.firecloud:8808,firecloud-2.firecloud:8808,firecloud-3.firecloud:8808
             - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }

@@ -119,6 +119,7 @@ public sealed class DeployFilesTests
             : Text(variable["name"]) switch
             {
                 "FIRECLOUD__NODE" => $"{node}",
+                "AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME" => $"10.0.0.{node + 1}",
                 "FIRECLOUD__SECURITY__SECRETS" => TestSecrets.Members,
                 var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
