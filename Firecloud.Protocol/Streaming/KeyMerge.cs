@@ -32,7 +32,12 @@ internal struct KeyMerge(Rules rules)
         }
         if (entry.Version != _newest.Version)
             return;
-        _value ??= entry.Value;
+        // An unaccepted entry may be the placeholder of a marked key, which has only the version of the logged record.
+        if (!entry.IsUnaccepted)
+        {
+            _newest = _newest.IsUnaccepted ? entry : _newest;
+            _value ??= entry.Value;
+        }
         if (rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted)))
             _acceptedBy |= counted;
     }

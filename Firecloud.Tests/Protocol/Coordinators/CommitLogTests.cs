@@ -1,12 +1,16 @@
 // Tests each rule of docs/internals/commit-log.md with a scripted schedule. Member 0 has two votes, so the members 0 and 1 form a
 // quorum, and so do the members 1, 2 and 3.
+using System.Text;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol.Coordinators;
 
@@ -258,6 +262,21 @@ public sealed class CommitLogTests
 
         Assert.Contains(page.Entries, entry => entry.Key == absent && entry is { IsUnaccepted: true, IsTombstone: false });
         Assert.NotEqual(0, page.Totals.Locked);
+    }
+
+    [Theory, InlineData("new"), InlineData(null)]
+    public void Range_read_takes_nothing_from_the_placeholder_of_a_key_that_a_quorum_has_stored(string? value)
+    {
+        var stored = new Record { Version = Make.Version(1, 5), Value = value is null ? null : Encoding.UTF8.GetBytes(value) };
+        var placeholder = new Record { Version = stored.Version, Value = [] };
+        var merge = new KeyMerge(Rules.Protocol);
+
+        merge.Add(PageEntry.FromRecord(A, new StoredRecord(placeholder, IsUnaccepted: true)) with { Value = [] }, [2]);
+        merge.Add(PageEntry.FromRecord(A, new StoredRecord(stored, IsUnaccepted: false)) with { Value = stored.Value }, [0, 1]);
+
+        var merged = merge.GetResult(A, new Votes([2, 1, 1, 1]));
+        Assert.Equal(value is null ? null : true, merged?.IsDecided);
+        Assert.Equal(stored.Value, merged?.Value);
     }
 
     [Fact]
