@@ -110,7 +110,7 @@ public class RangeRoundTests
                 {
                     var key = new Key($"k{i}");
                     var responses = bench.Replicas.Stores.Select(s => s.Get(key.Shard(bench.Shards), key)).ToArray();
-                    var newest = responses.MaxBy(a => a.Record.Version).Record;
+                    var newest = responses.MaxBy(a => (a.Record.Version, !a.IsUnaccepted)).Record;
                     var votes = Enumerable
                         .Range(0, 4)
                         .Where(m => responses[m].Record.Version == newest.Version && !responses[m].IsUnaccepted)
