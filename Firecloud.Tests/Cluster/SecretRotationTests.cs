@@ -20,8 +20,8 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Secrets(OldSecret));
         var (oldClients, newClients) = (KeyRing.DeriveClientSecret(OldSecret), KeyRing.DeriveClientSecret(NewSecret));
-        await RunUnderLoadAsync(cluster, oldClients, () => RestartAllAsync(cluster, Secrets(NewSecret, OldSecret)));
-        await RunUnderLoadAsync(cluster, newClients, () => RestartAllAsync(cluster, Secrets(NewSecret)));
+        await RestartUnderLoadAsync(cluster, oldClients, Secrets(NewSecret, OldSecret));
+        await RestartUnderLoadAsync(cluster, newClients, Secrets(NewSecret));
         string[] nodes = [.. cluster.Ports.Select(p => $"127.0.0.1:{p}")];
         await using (var client = await ConnectAsync(nodes, newClients))
             await client.PutAsync("k", "v");
@@ -36,28 +36,29 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
             );
     }
 
-    private static async Task RestartAllAsync(InProcessCluster cluster, string settings)
+    private static async Task RestartAllAsync(InProcessCluster cluster, string settings, CheckedLoad load)
     {
         for (var node = 0; node < cluster.Count; node++)
         {
-            await cluster.CrashAsync(node);
+            await load.BurstAsync(operations: 100, halfway: () => cluster.CrashAsync(node));
             cluster.StartNode(node, settings);
             foreach (var liveNode in cluster.RunningNodes)
                 await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
         }
     }
 
-    private async Task RunUnderLoadAsync(InProcessCluster cluster, string secret, Func<Task> change)
+    private async Task RestartUnderLoadAsync(InProcessCluster cluster, string secret, string settings)
     {
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
-        var result = await new CheckedLoad(
+        var load = new CheckedLoad(
             [.. cluster.Ports.Select(p => $"127.0.0.1:{p}")],
             keys: 40,
             seed,
             secret: secret,
             prefix: $"{seed} "
-        ).RunAsync(change);
+        );
+        var result = await load.RunAsync(() => RestartAllAsync(cluster, settings, load));
         output.WriteLine($"{result}");
         Assert.True(result.Done > 100, $"{result}");
         Assert.Equal(0, result.Refused);
