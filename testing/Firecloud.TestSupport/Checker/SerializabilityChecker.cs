@@ -165,6 +165,8 @@ public sealed class SerializabilityChecker
             {
                 if (Contains(current.UsedUnknown, i) || Apply(_unknown[i], current.Position.Keys) is not { } keys)
                     continue;
+                if (indexes.Exists(other => !Contains(current.UsedUnknown, other) && IsSubstitute(other, i, current.Position)))
+                    continue;
                 var next = start with { Keys = keys };
                 var nextUsed = current.UsedUnknown | _programOrder.OfUnknown[i].Unknown | (BigInteger.One << i);
                 if (LosesValue(_unknown[i], current.Position, next, nextUsed) || !TryVisit(visited, next, nextUsed))
@@ -174,6 +176,13 @@ public sealed class SerializabilityChecker
             }
         }
     }
+
+    // Returns true if another expiration can replace one that matches any value, which then remains available for any later use.
+    private bool IsSubstitute(int other, int index, Position position) =>
+        _unknown[index] is { Connection: null, Operations: [{ Kind: OperationKind.Expire, Expected: null } any] }
+        && _unknown[other] is { Connection: null, Operations: [{ Kind: OperationKind.Expire } substitute] }
+        && substitute.Key == any.Key
+        && (substitute.Expected is null ? other < index : substitute.Expected == position.Keys[_keyIndexes[any.Key]].Value);
 
     private static bool AreOrdered(Predecessors predecessors, Position position) =>
         predecessors.LastDone < 0 || Contains(position.Ordered, predecessors.LastDone);
