@@ -39,7 +39,7 @@ internal static class ClusterChecks
         [
             .. FindFaults(nodes, cells),
             .. cells is null ? [] : CellChecks.FindRisks(cells),
-            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cell => FindCriticalZone([.. cell])),
+            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cell => FindCriticalZone([.. cell], cells?.Inventory ?? [])),
             .. FindMismatches(
                 responding,
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
@@ -198,7 +198,7 @@ internal static class ClusterChecks
         }
     }
 
-    private static IEnumerable<Finding> FindCriticalZone(List<NodeProbeResult> cell)
+    private static IEnumerable<Finding> FindCriticalZone(List<NodeProbeResult> cell, IReadOnlyList<InventoryNode> inventory)
     {
         var members = cell.MaxBy(n => n.Status!.Epoch)!.Status!.Members;
         if (Zones.FindCriticalZone([.. members.Select(member => (GetZone(member), member.Votes))]) is not { } zone)
@@ -210,7 +210,9 @@ internal static class ClusterChecks
             $"{Zones.Remedy} Use 'firecloud member replace' or 'firecloud master move'."
         );
 
-        string? GetZone(MemberStatus member) => NodeProbeResult.Find(cell, member.Address).Status?.Zone;
+        string? GetZone(MemberStatus member) =>
+            NodeProbeResult.Find(cell, member.Address).Status?.Zone
+            ?? inventory.FirstOrDefault(node => node.Address == member.Address)?.Zone;
     }
 
     private static IEnumerable<Finding> FindClusterIdMismatches(List<NodeProbeResult> nodes)
