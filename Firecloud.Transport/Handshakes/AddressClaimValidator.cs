@@ -4,13 +4,11 @@
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Routing;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <param name="settings">The transport settings, which list the cluster members.</param>
 /// <param name="members">The resolved member addresses, or null if this node is not a cluster member.</param>
-internal sealed class AddressClaimValidator(UdpSettings settings, MemberTable? members)
+internal sealed class AddressClaimValidator(MemberTable? members)
 {
     private const long ResolveIntervalUs = 500_000;
 
@@ -26,14 +24,8 @@ internal sealed class AddressClaimValidator(UdpSettings settings, MemberTable? m
             return false;
         if (IPAddress.TryParse(host, out var literal))
             return literal.Equals(from.Address);
-        var member = -1;
-        for (var i = 0; i < settings.Members.Count; i++)
-        {
-            if (settings.Members[i] == $"{host}:{claimed.Port}")
-                member = i;
-        }
         // The host name of a non-member is not verified. A peer that claims a wrong name only misdirects its own responses.
-        if (member < 0 || members is null)
+        if (members?.FindByName(claimed) is not (>= 0 and var member))
             return true;
         if (members.TryGetAddress(member, out var known, out _, out _) && known.Equals(from))
             return true;

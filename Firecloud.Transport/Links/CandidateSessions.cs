@@ -42,6 +42,8 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
 
     private readonly List<CandidateSession> _candidates = [];
 
+    public bool IsEmpty => _candidates.Count == 0;
+
     public CandidateSession? FindByToken(ulong token)
     {
         foreach (var candidate in _candidates)

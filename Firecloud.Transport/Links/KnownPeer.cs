@@ -1,5 +1,6 @@
 // KnownPeer is not thread-safe. Callers must hold the lock of the PeerLink that owns the instance, except to read AgreedSecret.
 using System.Net;
+using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
@@ -63,6 +64,13 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// <summary>Gets whether this node always keeps a session open to the peer, which is the case for cluster members.</summary>
     public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
+    /// <summary>Gets whether the peer is a member whose host name now resolves to another address.</summary>
+    public bool HasMoved =>
+        node.Network.Overlay?.Members is { } members
+        && members.FindByName(Address) is >= 0 and var member
+        && members.TryGetAddress(member, out _, out _, out var resolved)
+        && resolved != key;
+
     /// <summary>Gets whether this peer's address is reserved for nodes that authenticate with a cluster member secret.</summary>
     public bool IsReserved => node.Settings.IsReserved(Address, remote);
 
@@ -125,6 +133,29 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
         Secret = candidate.Secret;
         _agreedSecret = IsClient ? null : Secret;
         Address = ActorPath.TryParseAddress(PeerHello.Address, out var address) ? address : null;
+    }
+
+    /// <summary>Resolves the host name of a peer that is not a member, and returns true if it now has other addresses.</summary>
+    /// <remarks>A node does not resolve the names of its clients, because they are not verified.</remarks>
+    public async Task<bool> ResolvesElsewhereAsync()
+    {
+        if (Address?.Host is not { } host || IPAddress.TryParse(host, out _) || (node.Settings.Members.Count > 0 && !IsReserved))
+            return false;
+        try
+        {
+            return !(await node.ResolveAsync(host).ConfigureAwait(false)).Contains(remote.Address);
+        }
+        catch (Exception e) when (e is SocketException or ArgumentException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Records that the peer is at this address, even if the host name of another member also resolves to it.</summary>
+    public void ConfirmAddress(long nowUs)
+    {
+        if (node.Network.Overlay?.Members is { } members && members.FindByName(Address) is >= 0 and var member && !HasMoved)
+            members.Confirm(member, nowUs);
     }
 
     /// <summary>Publishes the peer's identity so that actors can look it up.</summary>

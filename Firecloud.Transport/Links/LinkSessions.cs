@@ -54,6 +54,7 @@ internal sealed class LinkSessions : ISessionOwner
     {
         Handshake.OnSessionEstablished(candidate, nowUs);
         _peer.OnSessionEstablished(candidate);
+        _peer.ConfirmAddress(nowUs);
         _budget.Open(_peer.IsClient);
         var settings = _node.Settings.ForPeer(
             _peer.Remote.Address,
@@ -175,16 +176,16 @@ internal sealed class LinkSessions : ISessionOwner
         if (_peer.AkkaAddress is not { } address)
             return;
         if (reachable)
-            _node.Events.OnReachable(new PeerReachable(address));
+            _node.Events.OnReachable(new PeerReachable(address), _peer.Key);
         else
-            _node.Events.OnUnreachable(new PeerUnreachable(address, silentFor));
+            _node.Events.OnUnreachable(new PeerUnreachable(address, silentFor), _peer.Key);
     }
 
     /// <inheritdoc/>
     public void OnSuspicion(bool suspected)
     {
         if (_peer.AkkaAddress is { } address)
-            _node.Events.OnSuspicion(new PeerSuspected(address, suspected));
+            _node.Events.OnSuspicion(new PeerSuspected(address, suspected), _peer.Key);
     }
 
     /// <inheritdoc/>

@@ -3,6 +3,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
@@ -24,6 +25,9 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
 
     // The peers that were logged as unreachable. A peer that returns stays in the set, because OnUnreachable always logs.
     private readonly HashSet<(string? Host, int? Port)> _reportedPeers = [];
+
+    // The IP address of each reachable peer. After a peer has moved, the failure of its previous session is not published.
+    private readonly Dictionary<Address, PeerKey> _sources = [];
     private readonly RelayWarnings _relayWarnings = new(settings.Routes.HoldDownUs + RelayWarningMarginUs);
     private bool _isStarvationLogged;
     private long _internalErrors;
@@ -41,28 +45,30 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
 
     public void Stop() => _isStopped = true;
 
-    public void OnReachable(PeerReachable change)
+    public void OnReachable(PeerReachable change, PeerKey source)
     {
-        if (_isStopped)
-            return;
-        PeerDirectory.For(system).SetReachable(change.Peer, true);
-        log.Info("F104 Peer {Peer} is reachable over UDP.", change.Peer);
-        system.EventStream.Publish(change);
+        lock (_sources)
+        {
+            if (_isStopped)
+                return;
+            if (_sources.TryGetValue(change.Peer, out var previous) && previous != source)
+                PublishUnreachable(new PeerUnreachable(change.Peer, TimeSpan.Zero));
+            _sources[change.Peer] = source;
+            PeerDirectory.For(system).SetReachable(change.Peer, true);
+            log.Info("F104 Peer {Peer} is reachable over UDP.", change.Peer);
+            system.EventStream.Publish(change);
+        }
     }
 
-    public void OnUnreachable(PeerUnreachable change)
+    public void OnUnreachable(PeerUnreachable change, PeerKey source)
     {
-        if (_isStopped)
-            return;
-        PeerDirectory.For(system).SetReachable(change.Peer, false);
-        TryMarkReported(change.Peer);
-        const string Template =
-            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.";
-        if (IsOutageRoutine(change.Peer))
-            log.Info(Template, change.Peer, change.SilentFor.TotalMilliseconds);
-        else
-            log.Warning(Template, change.Peer, change.SilentFor.TotalMilliseconds);
-        system.EventStream.Publish(change);
+        lock (_sources)
+        {
+            if (_isStopped || !IsCurrent(change.Peer, source))
+                return;
+            _sources.Remove(change.Peer);
+            PublishUnreachable(change);
+        }
     }
 
     /// <summary>Logs that a peer does not respond to a connection attempt, unless the peer was already reported.</summary>
@@ -76,9 +82,9 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             log.Warning("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
     }
 
-    public void OnSuspicion(PeerSuspected change)
+    public void OnSuspicion(PeerSuspected change, PeerKey source)
     {
-        if (_isStopped)
+        if (_isStopped || !IsCurrent(change.Peer, source))
             return;
         if (change.Suspected)
             Interlocked.Increment(ref _suspicions);
@@ -123,6 +129,25 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             "F108 Internal error in the UDP transport ({Context}). The affected session is restarted. Please report this bug.",
             context
         );
+    }
+
+    private void PublishUnreachable(PeerUnreachable change)
+    {
+        PeerDirectory.For(system).SetReachable(change.Peer, false);
+        TryMarkReported(change.Peer);
+        const string Template =
+            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.";
+        if (IsOutageRoutine(change.Peer))
+            log.Info(Template, change.Peer, change.SilentFor.TotalMilliseconds);
+        else
+            log.Warning(Template, change.Peer, change.SilentFor.TotalMilliseconds);
+        system.EventStream.Publish(change);
+    }
+
+    private bool IsCurrent(Address peer, PeerKey source)
+    {
+        lock (_sources)
+            return _sources.GetValueOrDefault(peer, source) == source;
     }
 
     private bool TryMarkReported(Address peer)

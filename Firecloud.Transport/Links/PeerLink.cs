@@ -41,6 +41,7 @@ internal sealed class PeerLink
     private readonly LinkSessions _sessions;
     private RelayReplyPath _relayReplyPath = new();
     private long _housekeepingAtUs;
+    private Task<bool>? _resolvesElsewhere;
     private bool _isRemoved;
     private long _deadlineUs = long.MaxValue;
 
@@ -469,12 +470,37 @@ internal sealed class PeerLink
         _node.Alarm.Set(nextUs);
     }
 
+    private void FollowMemberAddress(long nowUs)
+    {
+        if (_peer.HasMoved)
+        {
+            // Akka would keep sending over this session. The link remains if another peer is connecting from this address.
+            _sessions.End(reconnect: false, nowUs);
+            if (!_sessions.PendingAssociations.HasPending && _sessions.Handshake.Candidates.IsEmpty)
+                Remove(nowUs);
+        }
+        else if (_sessions.Current is { Reachable: true })
+            _peer.ConfirmAddress(nowUs);
+    }
+
+    // Akka resolves a name only for a new association, so it would not find a peer that has crashed and returned elsewhere.
+    private void FollowHostName(long nowUs)
+    {
+        if (_sessions.Current is not { Reachable: false })
+            _resolvesElsewhere = null;
+        else if (_resolvesElsewhere is { IsCompletedSuccessfully: true } lookup && lookup.GetAwaiter().GetResult())
+            _sessions.End(reconnect: false, nowUs);
+        else if (_resolvesElsewhere is null or { IsCompleted: true })
+            _resolvesElsewhere = _peer.ResolvesElsewhereAsync();
+    }
+
     private void RunHousekeeping(long nowUs)
     {
         // Align the deadline to a multiple of the interval, so that one wake-up of the timer thread serves all links.
         _housekeepingAtUs = (nowUs / HousekeepingIntervalUs + 1) * HousekeepingIntervalUs;
         _sessions.Handshake.Candidates.DiscardExpired(nowUs);
         _handles.CloseUnclaimed(nowUs);
+        FollowMemberAddress(nowUs);
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
         // A member sends fewer keep-alives to peers outside its cell (replica group), including clients, because those sessions
@@ -482,6 +508,7 @@ internal sealed class PeerLink
         _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _node.Routes is not null, nowUs);
         if (_peer.IsPersistent)
             return;
+        FollowHostName(nowUs);
         var reapUs = _node.Settings.IdleReapUs;
         if (_sessions.Current is { } session)
         {

@@ -18,7 +18,7 @@ namespace Firecloud.Transport.Links;
 internal sealed class RouteManager(UdpNode node, MemberTable members, Router router)
 {
     /// <summary>The interval between DNS lookups for a member whose direct link is down, in microseconds.</summary>
-    private const long ResolveIntervalUs = 5_000_000;
+    private const long ResolveIntervalUs = 1_000_000;
 
     /// <summary>
     /// The send rate, in datagrams per second, above which the node is considered busy. For comparison, an idle member sends
@@ -102,7 +102,7 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
         if (nowUs >= _resolveAtUs)
         {
             _resolveAtUs = nowUs + ResolveIntervalUs;
-            _ = members.ResolveAsync(router.Table.InboundLinks | 1u << members.Self);
+            _ = members.ResolveAsync(router.Table.InboundLinks);
         }
         return router.DeadlineUs;
     }

@@ -66,7 +66,7 @@ internal sealed class UdpNode
         var sender = new DatagramSender(_socket, _faults, Alarm, settings.DatagramsPerCall);
         TextDatagrams = new TextDatagrams(settings, sender, Rejections, log);
         Network = new RoutedNetwork(sender);
-        _addressValidator = new AddressClaimValidator(settings, members: null);
+        _addressValidator = new AddressClaimValidator(members: null);
         SetMembers(settings.Members);
         Versions = VersionRange.Advertised(system.Settings.Config);
         Handshakes = new HandshakeDatagrams(settings, Versions, BootId, AkkaAddress.ToString(), Network);
@@ -180,13 +180,15 @@ internal sealed class UdpNode
         Settings.Members = names;
         EvictClientsAtReservedAddresses();
         var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}", LocalEndPoint.AddressFamily);
-        _addressValidator = new AddressClaimValidator(Settings, members);
+        _addressValidator = new AddressClaimValidator(members);
         if (members is null)
         {
             Network.Overlay = null;
             _routes = null;
             return;
         }
+        // DNS may still return the previous address of this node, which another node may get next.
+        members.SetAddress(members.Self, LocalEndPoint.Address);
         // IP addresses resolve synchronously. Host names resolve in the background, and the timer retries failed lookups.
         _ = members.ResolveAsync(skipMask: 0);
         var router = new Router(

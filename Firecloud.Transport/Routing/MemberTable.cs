@@ -6,6 +6,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
+using Akka.Actor;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sockets;
@@ -19,6 +20,7 @@ internal sealed class MemberTable
     private sealed record ResolvedAddress(IPEndPoint EndPoint, SocketAddress Target, PeerKey Key);
 
     private readonly ResolvedAddress?[] _addresses;
+    private readonly long[] _confirmedAtUs;
     private readonly int _listHash;
     private readonly AddressFamily _family;
 
@@ -28,6 +30,7 @@ internal sealed class MemberTable
         Self = self;
         _family = family;
         _addresses = new ResolvedAddress?[names.Count];
+        _confirmedAtUs = new long[names.Count];
         var hash = 0UL;
         foreach (var name in names)
         {
@@ -77,16 +80,30 @@ internal sealed class MemberTable
     }
 
     /// <summary>Returns the ID of the member at an address.</summary>
+    /// <remarks>
+    /// A member may take over the address of another member, which DNS still returns for a while. The address then belongs to
+    /// the member that was confirmed there last.
+    /// </remarks>
     /// <returns>The member ID, or -1 if no member has that address.</returns>
     public int FindByKey(PeerKey key)
     {
+        var found = -1;
         for (var i = 0; i < _addresses.Length; i++)
         {
-            if (Volatile.Read(ref _addresses[i]) is { } resolved && resolved.Key == key)
-                return i;
+            if (IsAt(i, key) && (found < 0 || _confirmedAtUs[i] > _confirmedAtUs[found]))
+                found = i;
         }
-        return -1;
+        return found;
     }
+
+    /// <summary>Returns true if the host name of a member has resolved to an address.</summary>
+    public bool IsAt(int memberId, PeerKey key) => Volatile.Read(ref _addresses[memberId])?.Key == key;
+
+    /// <summary>Returns the ID of the member that has an Akka address, or -1 if there is none.</summary>
+    public int FindByName(Address? address) => Array.IndexOf([.. Names], $"{address?.Host}:{address?.Port}");
+
+    /// <summary>Records that a member has authenticated itself at its resolved address.</summary>
+    public void Confirm(int memberId, long nowUs) => _confirmedAtUs[memberId] = nowUs;
 
     /// <summary>Gets the resolved address of a member.</summary>
     /// <returns>False if the member's host name has not been resolved yet.</returns>
@@ -107,13 +124,13 @@ internal sealed class MemberTable
         Volatile.Write(ref _addresses[memberId], new ResolvedAddress(endPoint, target, PeerKey.From(target)));
     }
 
-    /// <summary>Resolves the host names of all members except those in the given mask.</summary>
+    /// <summary>Resolves the host names of the other members, except those in the given mask.</summary>
     /// <param name="skipMask">A bit mask of the members to skip, usually those whose direct link is up.</param>
     public async Task ResolveAsync(uint skipMask)
     {
         for (var i = 0; i < Count; i++)
         {
-            if ((skipMask >> i & 1) != 0 || Names[i].Length == 0)
+            if (i == Self || (skipMask >> i & 1) != 0 || Names[i].Length == 0)
                 continue;
             _ = HostPort.ParseOrGetError(Names[i], out var host, out _);
             try

@@ -141,7 +141,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
         if (hops == RoutePath.Arrived)
         {
             // A sender with a different member list is treated as a non-member and is identified by its source address.
-            if (origin < 0 || origin == source)
+            if (origin < 0 || members.IsAt(origin, PeerKey.From(from)))
                 return true;
             if (source < 0 || origin == members.Self || destination != members.Self)
                 return Reject();
@@ -149,7 +149,9 @@ internal sealed class RoutedNetwork(DatagramSender sender)
                 return Reject();
             via = source;
             Counters.ReceivedViaRelay++;
-            return members.TryGetAddress(origin, out _, out from!, out _) || Reject();
+            // If the origin's known address now belongs to another member, the datagram would disturb that member's session.
+            return (members.TryGetAddress(origin, out _, out from!, out var known) && members.FindByKey(known) == origin)
+                || Reject();
         }
         switch (
             overlay.Relay.Evaluate(kind, hops, source, origin, destination, members.Count, datagram.Length, MonotonicClock.NowUs)
