@@ -10,7 +10,8 @@ usage() {
 usage: scripts/lab.sh [all|short|health|NAME …] [--peer etcd] [--profile NAME] [--members 3|4] [--seconds N] [--seed N]
                       [--settings FILE] [--out FOLDER]
        scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
-       scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--settings FILE] [--out FOLDER]
+       scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--cells 1|2] [--profile NAME]
+                                [--settings FILE] [--out FOLDER]
        scripts/lab.sh report FOLDER         write the report of a running or finished endurance run
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
@@ -19,6 +20,7 @@ usage: scripts/lab.sh [all|short|health|NAME …] [--peer etcd] [--profile NAME]
 --minutes N      run mixed workloads under random faults for N minutes (default: 90)
 --keys N         load N keys before the endurance run (default: 1000000)
 --rate N         pace the endurance run at N steps per second (default: 75)
+--cells N        grow the cluster of the endurance run to N cells and back (default: 2)
 --settings FILE  apply the HOCON settings in FILE to all nodes
 --out FOLDER     write the result table, one timeline per scenario, the logs and results.json to FOLDER
 TEXT

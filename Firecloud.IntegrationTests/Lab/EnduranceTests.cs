@@ -104,6 +104,17 @@ public class EnduranceTests
     }
 
     [Theory]
+    [InlineData(0, "connection lost", true)]
+    [InlineData(0, "timeout", false)]
+    [InlineData(1, "UNKNOWN", false)]
+    public void Planned_restart_explains_only_the_closed_connections_of_its_node(int node, string code, bool expected)
+    {
+        var restart = new RunEvent(At(10), At(20), EventKind.Fault, FaultInjector.Restart, "") { Nodes = [0] };
+        var error = new RunEvent(At(15), At(15), EventKind.Unknown, "data", $"{code}: text") { Nodes = [node] };
+        Assert.Equal(expected, ErrorClassifier.FindCause(error, [restart]) is not null);
+    }
+
+    [Theory]
     [InlineData("2026-01-01T00:00:15.000Z info: links[206] text", true)]
     [InlineData("2026-01-01T00:00:15.000Z warn: UdpTransport[106] text", true)]
     [InlineData("2026-01-01T00:00:05.000Z warn: UdpTransport[106] text", false)]
@@ -140,10 +151,11 @@ public class EnduranceTests
         var duration = TimeSpan.FromMinutes(90);
         var plan = FaultInjector.Plan(1, duration).ToList();
         Assert.Equivalent(plan, FaultInjector.Plan(1, duration).ToList());
-        Assert.Equal(6, plan.DistinctBy(fault => fault.Name).Count());
+        Assert.Equal(14, plan.DistinctBy(fault => fault.Name).Count());
         Assert.DoesNotContain(plan, fault =>
-            fault.Name is FaultInjector.Kill or FaultInjector.LostDisk
-            && (fault.Nodes.Contains(1) || (fault.Nodes.Contains(0) && fault.At > duration / 4))
+            fault.Name is FaultInjector.Kill or FaultInjector.LostDisk or FaultInjector.Restart
+            && fault.Nodes.Any(node => node <= 1)
+            && fault.At > duration / 4
         );
     }
 

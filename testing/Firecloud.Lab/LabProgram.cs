@@ -270,6 +270,9 @@ internal sealed record LabArguments
     /// <summary>Gets the total number of steps per second across all workloads in an endurance run.</summary>
     public int Rate { get; init; } = 75;
 
+    /// <summary>Gets the number of cells to which an endurance run grows temporarily.</summary>
+    public int Cells { get; init; } = 2;
+
     /// <summary>Gets the profile for every scenario, or null to use the profile in the scenario file.</summary>
     public DeploymentProfile? Profile { get; init; }
 
@@ -303,7 +306,8 @@ internal sealed record LabArguments
                 "--seconds" => arguments with { Seconds = ReadNumber(2, 600) },
                 "--minutes" => arguments with { Minutes = ReadNumber(1, 10_080) },
                 "--keys" => arguments with { Keys = ReadNumber(100, 100_000_000) },
-                "--rate" => arguments with { Rate = ReadNumber(50, 10_000) },
+                "--rate" => arguments with { Rate = ReadNumber(10, 10_000) },
+                "--cells" => arguments with { Cells = ReadNumber(1, 2) },
                 "--seed" => arguments with { Seed = ReadNumber(0, int.MaxValue) },
                 "--out" => arguments with { Out = ReadValue() },
                 "--settings" => arguments with

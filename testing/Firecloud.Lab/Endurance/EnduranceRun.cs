@@ -1,4 +1,5 @@
 using Firecloud.Lab.Network;
+using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Lab.Endurance;
 
@@ -16,8 +17,9 @@ internal static class EnduranceRun
     private static async Task RunAsync(LabArguments arguments, RunLog log, CancellationToken stop)
     {
         var (seed, duration) = (arguments.Seed ?? Random.Shared.Next(1_000_000), TimeSpan.FromMinutes(arguments.Minutes));
+        var profile = arguments.Profile ?? DeploymentProfile.Zones;
         var startedAt = DateTime.UtcNow;
-        await using var network = await LabNetwork.CreateAsync(SecureCluster.Nodes);
+        await using var network = await LabNetwork.CreateAsync(SecureCluster.Nodes, profile);
         await using var cluster = new SecureCluster(network, arguments.Settings, log, stop);
         await cluster.StartAsync();
         await cluster.RecoverAsync();
@@ -31,11 +33,14 @@ internal static class EnduranceRun
         try
         {
             await workloads.PreloadAsync();
-            var text = $"{arguments.Minutes} minutes, seed {seed}, {arguments.Keys} keys, {arguments.Rate} steps per second";
+            var text =
+                $"{arguments.Minutes} minutes, {profile.Name} profile, seed {seed}, {arguments.Keys} keys, "
+                + $"{arguments.Rate} steps per second";
             log.Add(new RunEvent(DateTime.UtcNow, DateTime.UtcNow + duration, EventKind.Load, "run", text));
             running.Add(workloads.RunAsync(backupInterval: TimeSpan.FromMinutes(Math.Min(10, arguments.Minutes / 3.0))));
-            using var faults = new FaultInjector(cluster, log, duration);
-            await Task.WhenAll(faults.InjectAllAsync(seed), faults.MoveAsync(), Task.Delay(duration, stop));
+            using var faults = new FaultInjector(cluster, log, duration, profile);
+            var moves = arguments.Cells > 1 ? faults.MoveAsync() : Task.CompletedTask;
+            await Task.WhenAll(faults.InjectAllAsync(seed), moves, Task.Delay(duration, stop));
         }
         finally
         {

@@ -42,7 +42,10 @@ internal static partial class ErrorClassifier
 
     /// <summary>Returns the first fault or condition that coincides with an error and could have caused it, or null.</summary>
     public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
-        causes.FirstOrDefault(cause => error.To >= cause.From && error.From - cause.To <= Grace && Permits(cause, error));
+        causes.FirstOrDefault(cause =>
+            (Coincide(cause, error, TimeSpan.Zero) || Coincide(cause, error, GetClockOffset(cause.Source)))
+            && Permits(cause, error)
+        );
 
     /// <summary>Returns the sampling intervals in which a node's GC pauses add up to at least the link timeout.</summary>
     public static IEnumerable<RunEvent> FindCollectionPauses(IEnumerable<Measurement> totals) =>
@@ -50,6 +53,10 @@ internal static partial class ErrorClassifier
         from pair in node.Zip(node.Skip(1))
         where pair.Second.Value - pair.First.Value >= LinkTimeoutSeconds
         select new RunEvent(pair.First.At, pair.Second.At, EventKind.Condition, CollectionPause, node.Key);
+
+    // A node with a wrong clock also writes wrong times to its log.
+    private static bool Coincide(RunEvent cause, RunEvent error, TimeSpan clockOffset) =>
+        error.To - clockOffset >= cause.From && error.From - clockOffset - cause.To <= Grace;
 
     private static bool Permits(RunEvent cause, RunEvent error) =>
         error.Kind switch
@@ -61,6 +68,7 @@ internal static partial class ErrorClassifier
 
     private static bool PermitsClientError(RunEvent cause, RunEvent error, string code) =>
         AvailabilityErrors.Contains(code, StringComparer.OrdinalIgnoreCase)
+        && (cause.Source != Restart || code is "no connection" or "connection lost" or "LOADING")
         && (
             cause.Source == NoQuorum
             || error.Nodes.Any(cause.Nodes.Contains)
@@ -70,8 +78,8 @@ internal static partial class ErrorClassifier
 
     private static bool PermitsWarning(string cause, RunEvent warning)
     {
-        var isNodeStarting = cause is Startup or CellChange or Kill or LostDisk;
-        var isNodeSlow = cause is Pause or Sampler.ProcessorStall or Sampler.Saturation;
+        var isNodeStarting = cause is Startup or CellChange or Kill or LostDisk or Restart;
+        var isNodeSlow = cause is Pause or Sampler.ProcessorStall or Sampler.Saturation || Slowdowns.Contains(cause);
         var isNodeUnreachable = isNodeStarting || cause is Pause or Partition or NoQuorum;
         return warning.Source switch
         {
@@ -80,6 +88,7 @@ internal static partial class ErrorClassifier
             "F112" or "F127" => isNodeSlow,
             "F202" or "F205" => isNodeStarting,
             "F214" => isNodeSlow || cause is Sampler.DiskStall,
+            "F217" or "F219" => isNodeSlow || cause is ClockAhead or ClockBehind,
             "F206" or "F315" => cause is CellChange or Pause or Partition or NoQuorum,
             // Akka.Remote reports an unreachable peer without an event ID.
             "F0" when AssociationFailure().IsMatch(warning.Text) => isNodeUnreachable

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using Firecloud.Lab.Faults;
 using Firecloud.Protocol.Cells;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using static Firecloud.Lab.Endurance.SecureCluster;
 
@@ -14,7 +15,7 @@ namespace Firecloud.Lab.Endurance;
 internal sealed record PlannedFault(TimeSpan At, string Name, IReadOnlyList<int> Nodes, TimeSpan Duration);
 
 /// <summary>Injects one fault at a time, and meanwhile moves half of the shards to a second cell and back.</summary>
-internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan duration) : IDisposable
+internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan duration, DeploymentProfile profile) : IDisposable
 {
     public const string Kill = "kill";
     public const string Pause = "pause";
@@ -22,11 +23,23 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
     public const string LinkFailure = "link failure";
     public const string LostDisk = "lost disk";
     public const string NoQuorum = "no quorum";
+    public const string Restart = "planned restart";
+    public const string HungSyncs = "hung syncs";
+    public const string HungReads = "hung reads";
+    public const string SlowSyncs = "slow syncs";
+    public const string SlowLinks = "slow links";
+    public const string Throttle = "slow processor";
+    public const string ClockAhead = "clock ahead";
+    public const string ClockBehind = "clock behind";
     public const string CellChange = "cell change";
     public const string Move = "move";
     public const string Startup = "startup";
     public const int Master = 0;
 
+    /// <summary>The faults that make a running node slow.</summary>
+    public static readonly string[] Slowdowns = [HungSyncs, HungReads, SlowSyncs, SlowLinks, Throttle];
+
+    private static readonly string[] Degradations = [.. Slowdowns, ClockAhead, ClockBehind];
     private static readonly TimeSpan RoundDuration = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan MoveTimeout = TimeSpan.FromMinutes(30);
     private static readonly int[] AllMembers = [.. Enumerable.Range(0, Members)];
@@ -36,8 +49,8 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
     private readonly Stopwatch _clock = Stopwatch.StartNew();
 
     /// <summary>
-    /// Schedules the faults in rounds, each of which contains every kind of fault. A restart would hide a resource leak, so node
-    /// 1 is never restarted, and the master is restarted only in the first quarter of the rounds.
+    /// Schedules the faults in rounds, each of which contains every kind of fault. A restart would hide a resource leak, so the
+    /// nodes 0 and 1 are restarted only in the first quarter of the rounds.
     /// </summary>
     public static IEnumerable<PlannedFault> Plan(int seed, TimeSpan duration)
     {
@@ -55,6 +68,8 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
                 (Partition, Choose(2, 1, 2, 3)),
                 (LinkFailure, Choose(2, [.. AllMembers])),
                 (NoQuorum, AllMembers),
+                (Restart, restartsMaster ? [3, 2, 1, Master] : [3, 2]),
+                .. from name in Degradations select (name, Choose(1, Master, Master, Master, 1, 2, 3)),
             ];
             random.Shuffle(faults);
             var interval = duration / (rounds * faults.Length + 1);
@@ -73,13 +88,28 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
         }
     }
 
+    public static TimeSpan GetClockOffset(string? name) =>
+        name switch
+        {
+            ClockAhead => TimeSpan.FromDays(1),
+            ClockBehind => TimeSpan.FromSeconds(-30),
+            _ => TimeSpan.Zero,
+        };
+
     public async Task InjectAllAsync(int seed)
     {
         foreach (var fault in Plan(seed, duration))
         {
             await UntilAsync(fault.At);
+            if (fault.Name == Restart)
+            {
+                foreach (var node in fault.Nodes)
+                    await RunExclusivelyAsync(Restart, $"node {node}", [node], () => RestartAsync(node));
+                continue;
+            }
             var text = $"nodes {string.Join(", ", fault.Nodes)} for {fault.Duration.TotalSeconds:0.0} s";
-            await RunExclusivelyAsync(fault.Name, text, fault.Name == LinkFailure ? [] : fault.Nodes, () => InjectAsync(fault));
+            var disabled = fault.Name is LinkFailure or ClockAhead or ClockBehind ? [] : fault.Nodes;
+            await RunExclusivelyAsync(fault.Name, text, disabled, () => InjectAsync(fault));
         }
     }
 
@@ -162,11 +192,20 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
         return hasSucceeded;
     }
 
+    private async Task RestartAsync(int node)
+    {
+        await cluster.StopAsync(node, isGraceful: true);
+        await cluster.RecoverAsync();
+    }
+
     private async Task InjectAsync(PlannedFault fault)
     {
         ServerProcess[] paused = fault.Name == Pause ? [.. fault.Nodes.Select(cluster.Cells.Nodes.Node)] : [];
         try
         {
+            await using var throttle =
+                fault.Name == Throttle ? ProcessThrottle.StartQuota(cluster.Cells.Nodes.Node(fault.Nodes[0]).Id) : null;
+            SetDegradation(fault.Nodes[0], fault.Name);
             await ServerProcess.PauseAsync(paused, pause: true);
             await CutAsync(
                 (from, to) =>
@@ -185,10 +224,27 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
         }
         finally
         {
+            SetDegradation(fault.Nodes[0], null);
             await ServerProcess.PauseAsync(paused, pause: false);
             await CutAsync((_, _) => false);
         }
         await cluster.RecoverAsync();
+    }
+
+    // Applies a fault of the disk, the links or the clock, and removes any other.
+    private void SetDegradation(int node, string? name)
+    {
+        var delays = cluster.Network.Delays!;
+        var syncDelay = name switch
+        {
+            HungSyncs => DelayedDisks.Hung,
+            SlowSyncs => TimeSpan.FromMilliseconds(200),
+            _ => profile.SyncDelay,
+        };
+        delays.Disks.SetSyncDelay(node, syncDelay);
+        delays.Disks.SetReadDelay(node, name == HungReads ? DelayedDisks.Hung : TimeSpan.Zero);
+        delays.SetExtraDelay(node, TimeSpan.FromMilliseconds(name == SlowLinks ? 100 : 0));
+        cluster.GetClock(node).SetOffset(GetClockOffset(name).TotalSeconds);
     }
 
     private Task CutAsync(Func<int, int, bool> isCut)

@@ -75,7 +75,10 @@ internal sealed class SecureCluster : IAsyncDisposable
     public async Task StartAsync()
     {
         for (var node = 0; node < Nodes; node++)
+        {
             File.Delete(GetLogFile(node));
+            GetClock(node).SetOffset(0);
+        }
         for (var node = 0; node < Members; node++)
             Start(node);
         await Cells.ConnectAsync();
@@ -85,8 +88,10 @@ internal sealed class SecureCluster : IAsyncDisposable
     public void Start(int node)
     {
         lock (_gate)
-            _processes[node] ??= Cells.Nodes.Start(node);
+            _processes[node] ??= Cells.Nodes.Start(node, environment: GetClock(node).CreateEnvironment());
     }
+
+    public FakeClock GetClock(int node) => new(Path.Combine(Network.Slot.WorkDirectory, $"clock-{node}"));
 
     public async Task StopAsync(int node, bool isGraceful = false)
     {
@@ -125,7 +130,7 @@ internal sealed class SecureCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Starts any stopped members, and waits until each member is serving and reports all members as voting.</summary>
+    /// <summary>Starts any stopped members, and waits until each member is serving and reports all members as healthy.</summary>
     public async Task RecoverAsync()
     {
         for (var node = 0; node < Members; node++)
@@ -136,11 +141,11 @@ internal sealed class SecureCluster : IAsyncDisposable
             while (
                 await Cells.Client.StatusAsync(address, TimeSpan.FromSeconds(1)).AsResult() is not Done<NodeStatus>(var status)
                 || !status.Serving
-                || !status.Members.All(member => member is { Reachable: true, Voting: true })
+                || !status.Members.All(member => member is { Reachable: true, Voting: true, HealthProblem: null, Demoted: false })
             )
             {
                 if (clock.Elapsed > RecoveryTimeout)
-                    throw new TimeoutException($"{address} did not report all members as voting within {RecoveryTimeout}.");
+                    throw new TimeoutException($"{address} did not report all members as healthy within {RecoveryTimeout}.");
                 await Task.Delay(500, Cells.Stop);
             }
         }

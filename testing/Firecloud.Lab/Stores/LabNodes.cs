@@ -1,7 +1,6 @@
 // Injects a scenario's faults into the processes, disks and clocks of Firecloud or etcd nodes. Nodes are started with "ip netns
 // exec", which replaces itself with the node process, so signals sent to its process ID reach the node.
 using System.Collections.Concurrent;
-using System.Globalization;
 using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
@@ -13,11 +12,6 @@ internal sealed class LabNodes : IAsyncDisposable
 {
     private const int DiskMebibytes = 700;
     private const long FreeBytesWhenFull = 1 << 20;
-    private static readonly string[] FakeTimeLibraryPaths =
-    [
-        "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
-        "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
-    ];
 
     private readonly LabStore _store;
     private readonly DeploymentProfile _profile;
@@ -59,7 +53,7 @@ internal sealed class LabNodes : IAsyncDisposable
                 Directory.CreateDirectory(store.GetDiskDirectory(i));
                 if (scenario.HasFault(FaultKind.FillDisk))
                     await nodes.MountAsync(store.GetDiskDirectory(i));
-                nodes.SetClock(i, 0);
+                nodes.GetClock(i).SetOffset(0);
             }
             for (var i = 0; i < store.Members; i++)
                 nodes.Start(i);
@@ -147,7 +141,7 @@ internal sealed class LabNodes : IAsyncDisposable
                 File.Delete(FillerFile(member));
                 break;
             case FaultKind.Clock:
-                SetClock(member, fault.Amount);
+                GetClock(member).SetOffset(fault.Amount);
                 break;
             default:
                 break; // Link faults are applied by LabNetwork.
@@ -162,38 +156,17 @@ internal sealed class LabNodes : IAsyncDisposable
             await Command.RunAsync(Command.Program("umount", "-l", mount));
     }
 
-    private string ClockFile(int member) => Path.Combine(_store.GetDiskDirectory(member), "clock");
+    private FakeClock GetClock(int member) => new(Path.Combine(_store.GetDiskDirectory(member), "clock"));
 
     private string FillerFile(int member) => Path.Combine(_store.GetDiskDirectory(member), "other");
 
     private void Start(int member)
     {
-        var environment = new Dictionary<string, string>();
+        var environment = _usesFakeClocks ? GetClock(member).CreateEnvironment() : [];
         // For their first minutes, four nodes would keep two cores busy with recompilation, which would dominate the latencies.
         if (_comparesLatencies)
             environment["DOTNET_TieredCompilation"] = "0";
-        if (_usesFakeClocks)
-        {
-            var library = FakeTimeLibraryPaths.FirstOrDefault(File.Exists)
-                ?? throw new InvalidOperationException("This scenario requires libfaketime. Install the package faketime.");
-            environment["LD_PRELOAD"] = library;
-            environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
-            environment["FAKETIME_CACHE_DURATION"] = "1";
-            // Fake only the wall clock. libfaketime's FORCE_MONOTONIC_FIX option is disabled because it makes timed waits in .NET
-            // return immediately.
-            environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1";
-            environment["FAKETIME_FORCE_MONOTONIC_FIX"] = "0";
-        }
         _nodes[member] = _store.Start(member, environment);
-    }
-
-    private void SetClock(int member, double seconds)
-    {
-        if (!_usesFakeClocks)
-            return;
-        // Replace the file atomically, because a node may be reading it.
-        File.WriteAllText(ClockFile(member) + ".new", seconds.ToString("+0.###;-0.###", CultureInfo.InvariantCulture) + "\n");
-        File.Move(ClockFile(member) + ".new", ClockFile(member), overwrite: true);
     }
 
     private async Task RelieveAsync(int member)
