@@ -34,16 +34,12 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
         await probes.StartAsync("sentinel", GetAddresses(network, Nodes, SentinelPort));
         await probes.StartAsync("proxy", [proxyAddress]);
 
-        await MeasureAsync(probes, () => fault switch
-            {
-                "kill" => cluster.Node(0).KillAsync(),
-                "partition" => DropAsync(network, $"! -s {network.Slot.HostAddress}"),
-                _ => DropAsync(network, ""),
-            });
+        await MeasureAsync(probes, () => InjectAsync(fault, network, cluster.Node(0)));
     }
 
-    [ConditionalFact(Needs.NetworkNamespaces, Needs.Redis, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
-    public async Task Every_library_recovers_when_a_Redis_master_with_Sentinel_is_killed()
+    [ConditionalTheory(Needs.NetworkNamespaces, Needs.Redis, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
+    [InlineData("kill"), InlineData("partition"), InlineData("blackout")]
+    public async Task Every_library_recovers_when_a_Redis_master_with_Sentinel_fails(string fault)
     {
         const int Servers = 3;
         await using var network = await LabNetwork.CreateAsync(Servers);
@@ -63,7 +59,7 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
             );
             await using var probes = new FailoverProbes();
             await probes.StartAsync("sentinel", GetAddresses(network, Servers, 26379));
-            await MeasureAsync(probes, processes[0].KillAsync);
+            await MeasureAsync(probes, () => InjectAsync(fault, network, processes[0]));
         }
         finally
         {
@@ -92,6 +88,14 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
         File.WriteAllText(file, settings);
         return ServerProcess.Start(Command.Program("haproxy", "-db", "-f", file));
     }
+
+    private static Task InjectAsync(string fault, LabNetwork network, ServerProcess master) =>
+        fault switch
+        {
+            "kill" => master.KillAsync(),
+            "partition" => DropAsync(network, $"! -s {network.Slot.HostAddress}"),
+            _ => DropAsync(network, ""),
+        };
 
     // Drops the matching packets that arrive at the master, and all packets that it sends to the same addresses.
     private static Task DropAsync(LabNetwork network, string source) =>
