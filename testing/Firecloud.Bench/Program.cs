@@ -28,6 +28,7 @@ Suite[] suites =
     RangesBench.Suite,
     ScriptsBench.Suite,
     CollectionsBench.Suite,
+    QueuesBench.Suite,
     PersistenceBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
