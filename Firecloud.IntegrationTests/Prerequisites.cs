@@ -7,7 +7,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests;
 
-/// <summary>Something that a test needs in addition to the .NET SDK. <c>scripts/test.sh</c> lists the Debian packages.</summary>
+/// <summary>Something that a test needs in addition to the .NET SDK. <c>scripts/test.sh</c> lists the packages.</summary>
 internal enum Needs
 {
     Celery,
@@ -17,6 +17,8 @@ internal enum Needs
     Fonts,
     Gcc,
     HAProxy,
+    Helm,
+    Kubernetes,
     Mount,
     NativeCompiler,
     NetworkNamespaces,
@@ -75,6 +77,8 @@ internal static class Prerequisites
             Needs.Fonts => CheckFonts(),
             Needs.Gcc => CheckLinux() ?? Find("gcc") ?? CheckCHeaders(),
             Needs.HAProxy => Find("haproxy"),
+            Needs.Helm => Find("helm"),
+            Needs.Kubernetes => Find("etcd", "kube-apiserver", "kube-scheduler", "kubectl"),
             Needs.Mount => CheckLinux() ?? CheckRoot() ?? Find("mount", "umount") ?? CheckMount(),
             Needs.NativeCompiler => GetSkipReason(Needs.Gcc) ?? Find("make") ?? CheckAotCompiler(),
             Needs.NetworkNamespaces => LabNetwork.UnsupportedReason,

@@ -15,7 +15,7 @@ privileges are skipped and listed if these are missing.
 
   --all        also run the analyzers, the formatting check and the extended tests
   --soak       run only the long soak tests
-  --install    install the missing Debian packages first; this requires root
+  --install    install the missing programs first; this requires root, and micromamba for Helm
   --no-skips   count every skipped test as a failure
 TEXT
 }
@@ -109,6 +109,7 @@ TABLE
     if [[ "$suite" == soak ]]; then
         /usr/bin/python3 -c "import celery" 2> /dev/null || print_line python3-celery
         [[ -x /usr/sbin/haproxy ]] || print_line haproxy
+        command -v etcd > /dev/null || print_line etcd-server
         command -v sidekiq > /dev/null || print_line ruby-sidekiq
     fi
 }
@@ -126,6 +127,19 @@ install_packages() {
         tail -n 3 "$log"
     fi
     print_line "These Debian packages could not be installed, so the tests that need them will be skipped: ${packages[*]}"
+}
+
+# Debian has no packages of Helm and of the Kubernetes servers, so they come from conda-forge.
+install_kubernetes_tools() {
+    local packages=()
+    command -v helm > /dev/null || packages+=(kubernetes-helm)
+    if [[ "$suite" == soak ]] && ! command -v kube-scheduler > /dev/null; then
+        packages+=(kubernetes-helm kubernetes-server kubernetes-client)
+    fi
+    if ((${#packages[@]} == 0)); then return; fi
+    micromamba create -q -y -p "$tools" -c conda-forge "${packages[@]}" < /dev/null > "$results/conda" 2>&1 && return
+    tail -n 3 "$results/conda"
+    print_line "micromamba could not install ${packages[*]}, so the tests of the Helm chart will be skipped."
 }
 
 # The C library is not part of the solution, so the solution build does not download its compiler.
@@ -219,7 +233,12 @@ count_results() {
 export DOTNET_CLI_UI_LANGUAGE=en VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING=1
 
 require_sdk
-if [[ -n "$install" ]]; then install_packages; fi &
+tools="$root/.firecloud/tools"
+export PATH="$PATH:$tools/bin"
+if [[ -n "$install" ]]; then
+    install_packages
+    install_kubernetes_tools
+fi &
 installer=$!
 step "Build"
 analyzers=false

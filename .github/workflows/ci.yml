@@ -18,6 +18,7 @@ jobs:
       - uses: actions/setup-dotnet@v4
         with:
           global-json-file: global.json
+      - uses: mamba-org/setup-micromamba@v2
       # The integration tests need root to install packages and to create network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 

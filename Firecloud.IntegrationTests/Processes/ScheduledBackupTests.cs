@@ -6,12 +6,11 @@ using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
-using YamlDotNet.RepresentationModel;
 
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Tests unattended backups: the systemd and Kubernetes schedules, retention, streaming through pipes and the last-backup metric.
+/// Tests unattended backups: the systemd schedule, retention, streaming through pipes and the last-backup metric.
 /// </summary>
 [Trait("Category", "Extended")]
 public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
@@ -21,7 +20,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Systemd_unit_and_CronJob_back_up_repeatedly_and_keep_seven_files()
+    public async Task Systemd_unit_backs_up_repeatedly_and_keeps_seven_files()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
@@ -54,16 +53,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
         for (var day = 0; day < 7; day++)
             WriteBackup(day, clusterId, backups);
 
-        var yaml = new YamlStream();
-        yaml.Load(new StringReader(ReadDeployFile("kubernetes-backup.yaml")));
-        var pod = yaml.Documents[1].RootNode["spec"]["jobTemplate"]["spec"]["template"];
-        Assert.Equal("firecloud-client", $"{Assert.Single((YamlMappingNode)pod["metadata"]["labels"]).Key}");
-        var container = pod["spec"]["containers"][0];
-        Assert.Contains($"value: {container["env"][0]["value"]}\n", ReadDeployFile("kubernetes.yaml"), StringComparison.Ordinal);
-        var arguments = string.Join(' ', ((YamlSequenceNode)container["args"]).Children)
-            .Replace($"{container["volumeMounts"][0]["mountPath"]}", "backups", StringComparison.Ordinal)
-            .Replace($"{container["volumeMounts"][1]["mountPath"]}", ".", StringComparison.Ordinal);
-        await RunAsync(0, $"{container["env"][0]["name"]}={cluster.GetEndpoint(0)} firecloud {arguments}");
+        await RunAsync(0, $"unset FIRECLOUD_NODES; {command}");
         Assert.Equal(7, Directory.GetFiles(backups).Length);
         Assert.All(first, file => Assert.True(File.Exists(file)));
     }

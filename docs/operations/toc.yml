@@ -1,5 +1,7 @@
 - name: Deployment
   href: deployment.md
+- name: Kubernetes
+  href: kubernetes.md
 - name: Migrating from Redis or etcd
   href: migration.md
 - name: Scaling out

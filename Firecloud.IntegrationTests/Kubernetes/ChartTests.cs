@@ -1,0 +1,146 @@
+using System.Diagnostics;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using Firecloud.Actors.Settings;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Kubernetes;
+
+/// <summary>Runs the pods of the Helm chart, with a client that finds them through Sentinel and uses TLS.</summary>
+[Collection("Exclusive"), Trait("Category", "Soak")]
+public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
+{
+    private const string Password = "a password";
+
+    private static readonly int[] AllMembers = [.. Enumerable.Range(0, PodCluster.Members)];
+
+    private readonly TestPki _pki = new();
+    private readonly List<int> _acknowledged = [];
+    private PodCluster? _pods;
+    private int _nextKey;
+    private int _nextSentinel;
+
+    private PodCluster Pods => _pods!;
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async Task DisposeAsync()
+    {
+        await (_pods?.DisposeAsync() ?? default);
+        _pki.Dispose();
+    }
+
+    [ConditionalFact(Needs.Helm, Needs.NetworkNamespaces, Needs.Mount)]
+    public async Task Cluster_survives_the_loss_of_each_zone_an_update_and_new_pods_and_can_be_restored()
+    {
+        var chart = await Chart.RenderAsync();
+        _pods = await PodCluster.CreateAsync(chart);
+        CreateSecrets();
+        await Pods.StartAsync(AllMembers);
+        await WriteDuringAsync("No fault", () => Task.Delay(TimeSpan.FromSeconds(3)));
+
+        foreach (var zone in AllMembers.GroupBy(member => PodCluster.Zones[member]))
+            await WriteDuringAsync($"Loss of zone {zone.Key}", () => ReplaceAsync([.. zone], Pods.KillAsync));
+        await WriteDuringAsync("Rolling update", UpdateAsync);
+        await WriteDuringAsync("Replacement of all pods", () => ReplaceAsync(AllMembers, Pods.DeleteAsync), double.MaxValue);
+        await AssertNothingIsLostAsync();
+
+        await Pods.RunAsync(chart.Find("CronJob")["spec"]!["jobTemplate"]!);
+        await Pods.KillAsync(AllMembers);
+        Array.ForEach(AllMembers, member => Directory.Delete(Pods.GetVolume($"data-firecloud-{member}"), recursive: true));
+        await Pods.StartAsync(AllMembers);
+        var file = Path.GetFileName(Assert.Single(Directory.GetFiles(Pods.GetVolume("firecloud-backups"))));
+        await Pods.RunAsync((await Chart.RenderAsync($"--set=restore.file={file}")).Find("Job"));
+        await AssertNothingIsLostAsync();
+    }
+
+    private void CreateSecrets()
+    {
+        var server = _pki.IssueServer();
+        var hash = PasswordHash.Create(Password);
+        var (secret, tls) = (Pods.GetVolume("firecloud"), Pods.GetVolume("firecloud-tls"));
+        File.Copy(_pki.Write("members", TestSecrets.Members), $"{secret}/members");
+        File.Copy(_pki.Write("users", $"firecloud.security.users = [\"default {hash} write\"]"), $"{secret}/users.conf");
+        File.Copy(server.ChainFile, $"{tls}/tls.crt");
+        File.Copy(server.KeyFile, $"{tls}/tls.key");
+    }
+
+    private async Task ReplaceAsync(int[] members, Func<int[], Task> stop)
+    {
+        await stop(members);
+        await Pods.StartAsync(members);
+    }
+
+    private async Task UpdateAsync()
+    {
+        foreach (var member in AllMembers.OrderDescending())
+            await ReplaceAsync([member], Pods.DeleteAsync);
+    }
+
+    // A gap is a time without an acknowledged write. It includes two logins, each of which hashes the password.
+    private async Task WriteDuringAsync(string title, Func<Task> action, double maxGapSeconds = 5)
+    {
+        var running = action();
+        var (gap, longestSeconds) = (Stopwatch.StartNew(), 0.0);
+        while (!running.IsCompleted)
+        {
+            try
+            {
+                await using var redis = await ConnectToMasterAsync();
+                for (; !running.IsCompleted; await Task.Delay(10))
+                {
+                    var key = _nextKey++;
+                    await ExecuteAsync(redis, "MSET", $"a{key}", $"{key}", $"b{key}", $"{key}");
+                    _acknowledged.Add(key);
+                    longestSeconds = Math.Max(longestSeconds, gap.Elapsed.TotalSeconds);
+                    gap.Restart();
+                }
+            }
+            catch (Exception e)
+                when (e is IOException or SocketException or AuthenticationException or OperationCanceledException)
+            {
+                output.WriteLine($"{gap.Elapsed.TotalSeconds:0.00} s after the last write: {e.Message}");
+                await Task.Delay(100);
+            }
+        }
+        await running;
+        longestSeconds = Math.Max(longestSeconds, gap.Elapsed.TotalSeconds);
+        output.WriteLine($"{title}: the longest gap was {longestSeconds:0.00} s. Acknowledged writes: {_acknowledged.Count}.");
+        Assert.True(longestSeconds <= maxGapSeconds, Pods.Logs);
+    }
+
+    private async Task AssertNothingIsLostAsync()
+    {
+        await using var redis = await ConnectAsync(member: 0, "redis");
+        foreach (var key in _acknowledged)
+            Assert.Equal($"[\"{key}\", \"{key}\"]", $"{await ExecuteAsync(redis, "MGET", $"a{key}", $"b{key}")}");
+    }
+
+    private async Task<RespClient> ConnectToMasterAsync()
+    {
+        await using var sentinel = await ConnectAsync(_nextSentinel++ % PodCluster.Members, "sentinel");
+        var master = await ExecuteAsync(sentinel, "SENTINEL", "get-master-addr-by-name", "firecloud");
+        return master.IsNull
+            ? throw new IOException("The node knows no master.")
+            : await ConnectAsync(AllMembers.Single(member => Chart.GetHostName(member) == master.Items[0].Text), "redis");
+    }
+
+    private async Task<RespClient> ConnectAsync(int member, string port)
+    {
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(1));
+        var address = Pods.Resolve(member);
+        var client = await RespClient.ConnectAsync(address, Pods.GetPort(port), s => _pki.AuthenticateAsync(s), timeout.Token);
+        await ExecuteAsync(client, "AUTH", Password);
+        return client;
+    }
+
+    private static async Task<RespReply> ExecuteAsync(RespClient client, params string[] command)
+    {
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(6));
+        var reply = await client.ExecuteAsync(command, timeout.Token);
+        return reply.IsError ? throw new IOException($"{reply}") : reply;
+    }
+}

@@ -1,0 +1,61 @@
+using System.Xml.Linq;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Kubernetes;
+
+/// <summary>Tests the values and the rendered resources of the Helm chart.</summary>
+public sealed class ChartValuesTests
+{
+    [Theory]
+    [InlineData("compose.yaml", "FIRECLOUD_IMAGE:-firecloud:{0}}}\n")]
+    [InlineData("chart/Chart.yaml", "\nversion: {0}\nappVersion: {0}\n")]
+    public void Deployment_file_pins_the_current_version(string file, string format)
+    {
+        var version = XDocument.Load(Path.Combine(Command.Root, "Directory.Build.props")).Descendants("Version").Single().Value;
+        var text = File.ReadAllText(Path.Combine(Command.Root, "deploy", file));
+        Assert.Contains(string.Format(null, format, version), text, StringComparison.Ordinal);
+    }
+
+    [ConditionalTheory(Needs.Helm)]
+    [InlineData("image.repository=", "repository")]
+    [InlineData("image.tag=latest", "tag")]
+    [InlineData("placement.zones=2", "zones")]
+    [InlineData("replicas=2", "replicas")]
+    [InlineData("resources.memory=256Mi", "memory")]
+    [InlineData("terminationGracePeriodSeconds=1", "terminationGracePeriodSeconds")]
+    [InlineData("backup.keep=0", "keep")]
+    [InlineData("tls.secretName=", "secretName")]
+    [InlineData("env.FIRECLOUD__STORAGE__KIND=memory", "FIRECLOUD__STORAGE__KIND")]
+    [InlineData("env.FIRECLOUD__SECURITY__PROTECTED_MODE=off", "PROTECTED_MODE")]
+    public async Task Schema_rejects_an_unsafe_value(string value, string name)
+    {
+        var run = await Chart.RunHelmAsync("--set", value);
+        Assert.NotEqual(0, run.ExitCode);
+        Assert.Matches($"(?s)schema.*{name}", run.Errors);
+    }
+
+    [ConditionalFact(Needs.Helm)]
+    public async Task Network_policy_opens_each_port_only_to_selected_pods()
+    {
+        var chart = await Chart.RenderAsync();
+        var rules = chart.Find("NetworkPolicy")["spec"]!["ingress"]!.AsArray();
+        Assert.Equal(
+            chart.Pod["containers"]![0]!["ports"]!.AsArray().Select(p => $"{p!["containerPort"]}/{p["protocol"]}").Order(),
+            rules.SelectMany(rule => rule!["ports"]!.AsArray()).Select(p => $"{p!["port"]}/{p["protocol"]}").Distinct().Order()
+        );
+        // An empty list of sources or an empty selector would admit everyone.
+        Assert.All(rules, rule => Assert.NotEmpty(Assert.Single(rule!["from"]!.AsArray())![0]!["matchLabels"]!.AsObject()));
+    }
+
+    [ConditionalFact(Needs.Helm)]
+    public async Task Prometheus_rule_contains_the_alerts()
+    {
+        var alerts = Path.Combine(Command.Root, "deploy", "prometheus-alerts.yml");
+
+        var chart = await Chart.RenderAsync("--set=prometheus.enabled=true", $"--set-file=prometheus.rules={alerts}");
+
+        Assert.Equal("https", $"{chart.Find("PodMonitor")["spec"]!["podMetricsEndpoints"]![0]!["scheme"]}");
+        Assert.NotEmpty(chart.Find("PrometheusRule")["spec"]!["groups"]![0]!["rules"]!.AsArray());
+    }
+}

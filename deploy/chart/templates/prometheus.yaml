@@ -1,0 +1,33 @@
+{{- if .Values.prometheus.enabled }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{ toJson .Values.prometheus.labels }}
+spec:
+  selector:
+    matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      basicAuth:
+        username: { name: {{ quote .Values.secretName }}, key: prometheus-user }
+        password: { name: {{ quote .Values.secretName }}, key: prometheus-password }
+      {{- if .Values.tls.enabled }}
+      scheme: https
+      tlsConfig:
+        ca: { secret: { name: {{ quote .Values.tls.secretName }}, key: ca.crt } }
+        serverName: {{ .Release.Name }}-0.{{ include "firecloud.domain" . }}
+      {{- end }}
+      # The alerts and the dashboard select this job.
+      relabelings:
+        - { targetLabel: job, replacement: firecloud }
+{{- with .Values.prometheus.rules }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $.Release.Name }}
+  labels: {{ toJson $.Values.prometheus.labels }}
+spec: {{- . | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,132 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "firecloud.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ .Release.Name }}
+  replicas: 4
+  # No pod becomes ready until all members have bootstrapped the cluster.
+  podManagementPolicy: Parallel
+  # A member accepts a new pod only when its DNS cache has the new address, which takes up to 30 s with the defaults of CoreDNS.
+  minReadySeconds: 30
+  selector:
+    matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "firecloud.labels" . | nindent 8 }}
+    spec:
+      {{- include "firecloud.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- $zone := .Values.placement.topologyKey }}
+      {{- $sharesZones := eq (int .Values.placement.zones) 3 }}
+      # No zone may hold three of the five votes, so it has at most two members, and the master, pod 0, is alone.
+      topologySpreadConstraints:
+        - topologyKey: {{ $zone }}
+          maxSkew: 2
+          minDomains: 3
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "firecloud.labels" . | nindent 14 }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: {{ $zone }}
+              labelSelector:
+                matchLabels:
+                  {{- include "firecloud.labels" . | nindent 18 }}
+                  {{- if $sharesZones }}
+                  apps.kubernetes.io/pod-index: "0"
+                  {{- end }}
+        {{- if $sharesZones }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 10
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "firecloud.labels" . | nindent 20 }}
+        # The other members must leave a zone to the master, even if they are scheduled before it.
+        podAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ $zone }}
+                labelSelector:
+                  matchLabels: {{- include "firecloud.labels" . | nindent 20 }}
+        {{- end }}
+      containers:
+        - name: firecloud
+          {{- include "firecloud.container" . | nindent 10 }}
+          args: [serve, --config, /run/firecloud/secret/users.conf]
+          ports:
+            - { name: nodes, containerPort: 8808, protocol: UDP }
+            - { name: control, containerPort: 8908, protocol: UDP }
+            - { name: redis, containerPort: 7379, protocol: TCP }
+            - { name: sentinel, containerPort: 7479, protocol: TCP }
+            - { name: http, containerPort: 9808, protocol: TCP }
+          env:
+            - name: FIRECLOUD__NODE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+            {{- if eq $zone "topology.kubernetes.io/zone" }}
+            # Kubernetes 1.35 and later copy this label from the worker to the pod.
+            - name: FIRECLOUD__ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            {{- end }}
+            # DNS can still have the address of the previous pod.
+            - name: AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            - { name: FIRECLOUD__MEMBERS, value: {{ include "firecloud.members" . | quote }} }
+            - { name: FIRECLOUD__STORAGE__DATA_DIR, value: /var/lib/firecloud/data }
+            - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }
+            - { name: FIRECLOUD__RESP__LISTEN, value: "*:7379" }
+            - { name: FIRECLOUD__RESP__SENTINEL__LISTEN, value: "*:7479" }
+            - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
+            - { name: FIRECLOUD__SECURITY__SECRETS, value: "file:/run/firecloud/secret/members" }
+            - { name: FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET, value: "on" }
+            {{- if .Values.tls.enabled }}
+            - { name: FIRECLOUD__SECURITY__TLS__CERTIFICATE, value: /run/firecloud/tls/tls.crt }
+            - { name: FIRECLOUD__SECURITY__TLS__KEY, value: /run/firecloud/tls/tls.key }
+            {{- end }}
+            {{- range $name, $value := .Values.env }}
+            - { name: {{ $name }}, value: {{ quote $value }} }
+            {{- end }}
+          # A node without a quorum still passes the liveness probe, because a restart would not restore the quorum.
+          livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
+          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
+          startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300 }
+          resources:
+            requests: { cpu: {{ quote .Values.resources.cpu }}, memory: {{ .Values.resources.memory }} }
+            limits: { memory: {{ .Values.resources.memory }} }
+          # Kubernetes updates the files of a Secret, and the node reloads them, unless the mount has a subPath.
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/firecloud }
+            - { name: tmp, mountPath: /tmp }
+            - { name: secret, mountPath: /run/firecloud/secret, readOnly: true }
+            {{- if .Values.tls.enabled }}
+            - { name: tls, mountPath: /run/firecloud/tls, readOnly: true }
+            {{- end }}
+      volumes:
+        - { name: tmp, emptyDir: {} }
+        - { name: secret, secret: { secretName: {{ quote .Values.secretName }}, defaultMode: 0440 } }
+        {{- if .Values.tls.enabled }}
+        - { name: tls, secret: { secretName: {{ quote .Values.tls.secretName }}, defaultMode: 0440 } }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources: { requests: { storage: {{ .Values.storage.size }} } }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "firecloud.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "firecloud.labels" . | nindent 6 }}

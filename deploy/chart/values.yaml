@@ -1,0 +1,71 @@
+# docs/operations/kubernetes.md describes the installation.
+image:
+  # The image is in no public registry, so this value is required.
+  repository: ""
+  # An empty string selects the version of the chart. A tag must name one version, so that a restart never upgrades a node.
+  tag: ""
+  pullSecrets: []
+
+# The Secret with the keys "members" (the member secret) and "users.conf".
+secretName: firecloud
+
+tls:
+  # If false, Redis and HTTP clients send their passwords and data unencrypted.
+  enabled: true
+  # A Secret of the type kubernetes.io/tls.
+  secretName: firecloud-tls
+
+placement:
+  # The node label that names a failure zone. Use kubernetes.io/hostname if the workers fail independently.
+  topologyKey: topology.kubernetes.io/zone
+  # The number of zones that can run the pods. With four or more, each member gets a zone of its own.
+  zones: 3
+  nodeSelector: {}
+  tolerations: []
+
+storage:
+  size: 10Gi
+  # An empty string selects the default class.
+  className: ""
+
+resources:
+  cpu: 500m
+  # The request and the limit, at least 1Gi.
+  memory: 2Gi
+
+# A node needs up to 10 s to hand over its shards and to complete its requests.
+terminationGracePeriodSeconds: 30
+
+clusterDomain: cluster.local
+
+# Further settings as environment variables, such as FIRECLOUD__LIMITS__VALUE: 2 MiB.
+env: {}
+
+networkPolicy:
+  # Admits the pods in this namespace with the label firecloud-client: "true", and HTTP requests from the namespaces with the
+  # label firecloud-monitoring: "true".
+  enabled: true
+
+backup:
+  enabled: true
+  # If you change the interval, also change the alert FirecloudBackupTooOld.
+  schedule: "0 3 * * *"
+  keep: 7
+  # The volume needs space for the retained backups and two more.
+  size: 100Gi
+  className: ""
+
+restore:
+  # The name of a file on the backup volume. If it is set, the chart has a Job that restores the file.
+  file: ""
+  # If true, the Job completes an interrupted restore of that file.
+  resume: false
+
+prometheus:
+  # Creates a PodMonitor, which logs in with the keys "prometheus-user" and "prometheus-password" of the Secret. With TLS, it
+  # also needs the key "ca.crt" in the TLS Secret.
+  enabled: false
+  # The contents of a PrometheusRule: --set-file prometheus.rules=deploy/prometheus-alerts.yml
+  rules: ""
+  # The labels by which Prometheus selects both resources.
+  labels: {}
