@@ -9,9 +9,14 @@ namespace Firecloud.Client.Connections;
 /// </summary>
 /// <param name="seeds">The configured nodes, which the error message lists.</param>
 /// <param name="options">The options that specify how long to wait before and after the first connection.</param>
-/// <param name="remedy">The text that tells the user what to check while no node responds.</param>
+/// <param name="getRemedy">Returns the text that tells the user what to check while no node responds.</param>
 /// <param name="time">The clock that measures the outage.</param>
-internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOptions options, string remedy, TimeProvider time)
+internal sealed class OutageTimer(
+    IReadOnlyList<Member> seeds,
+    FirecloudClientOptions options,
+    Func<string> getRemedy,
+    TimeProvider time
+)
 {
     private const long NoOutage = long.MaxValue;
 
@@ -24,7 +29,7 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
             ? OperationResult.Refused(
                 RefusalCode.NotReady,
                 $"No node is reachable. Nothing was written. The client keeps trying to connect to {string.Join(", ", seeds)}. "
-                    + remedy
+                    + getRemedy()
             )
             : null;
 
@@ -43,7 +48,7 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
 
     /// <summary>Returns the error message for a wait during which no node has responded.</summary>
     public string DescribeTimeout(double timeoutMs) =>
-        $"None of the nodes {string.Join(", ", seeds)} responded within {timeoutMs:0} ms. {remedy}";
+        $"None of the nodes {string.Join(", ", seeds)} responded within {timeoutMs:0} ms. {getRemedy()}";
 
     /// <summary>Records whether any node is reachable, and starts or stops the timer when that changes.</summary>
     public void Update(bool isAnyNodeReachable)

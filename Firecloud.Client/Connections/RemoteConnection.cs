@@ -7,6 +7,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -37,6 +38,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private volatile Exception? _lastError; // The most recent error that prevented the creation of the actor system.
     private volatile bool _isConnected;
     private string? _permanentError;
+    private volatile PeerDirectory? _peers;
     private int _isClosed;
 
     // The earliest time from which the timeouts of queued requests are measured, or null while they are suspended.
@@ -60,7 +62,8 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         _ownsSystem = system is null;
         _membership = Membership.From(nodes);
         var config = system?.Settings.Config ?? ClientSystem.BuildConfig(options);
-        _outage = new OutageTimer(nodes, options, ClientSystem.GetConnectRemedy(config, options.NodeSystemName), time);
+        var remedy = ClientSystem.GetConnectRemedy(config, options.NodeSystemName);
+        _outage = new OutageTimer(nodes, options, () => DescribeVersionError() ?? remedy, time);
         _timeoutStartMs = system is null ? null : time.MonotonicMs();
         _timeoutTimer = DedicatedThread.Shared.Timers.CreateStoppedTimer(_ => RefuseOverdue(), this);
         _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
@@ -212,8 +215,12 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         }
     }
 
+    private string? DescribeVersionError() =>
+        _peers?.VersionError is { } error ? $"A node runs an incompatible version of Firecloud: {error}." : null;
+
     private ActorSystem StartActor(ActorSystem system)
     {
+        _peers = PeerDirectory.For(system);
         Action<Membership> publish = Publish;
         var props = Props.Create(() => new ClientActor(Seeds, _options, publish));
         lock (_gate)

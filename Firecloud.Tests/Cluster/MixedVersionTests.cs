@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Firecloud.Client;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Transport;
@@ -103,6 +104,23 @@ public sealed class MixedVersionTests
         cluster.StartNode(Rejected, Advertise(6, 8));
         await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 6);
         await AssertValueAsync(cluster, Rejected, "value 2");
+    }
+
+    [Fact]
+    public async Task Client_reports_that_the_nodes_have_an_incompatible_protocol_version()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Advertise(5, 6));
+        var options = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(1) };
+
+        // On a busy machine, the node may not respond within the timeout.
+        await UdpSystem.Until(() => ConnectAsync().Result.Contains("versions 5 to 6", StringComparison.Ordinal), "the error");
+
+        async Task<string> ConnectAsync() =>
+            (
+                await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+                    FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)], options)
+                )
+            ).Message;
     }
 
     private static string Advertise(int min, int max) => $"\n{VersionRange.TestOverridePath} = [{min}, {max}]\n";

@@ -108,7 +108,10 @@ internal sealed class HandshakeListener(UdpNode node)
         }
         var versionError = node.Versions.GetRejectionReason(hello.Versions);
         if (versionError is not null)
+        {
             node.Rejections.CountVersionMismatch(versionError, from, MonotonicClock.NowUs);
+            node.Peers.VersionError = versionError;
+        }
         var key = PeerKey.From(from);
         if (header.Kind == DatagramKind.Hello)
             OnHello(hello, secret, payload.Length, from, key, via);

@@ -15,7 +15,8 @@ namespace Firecloud.Transport.Links;
 internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
     public const string NoResponseRemedy =
-        "Check that the peer is running, that its UDP port is reachable, and that it uses the same secret.";
+        "Check that the peer is running, that its UDP port is reachable, and that it uses the same secret. "
+        + "If the nodes have host names, check that DNS has the current addresses of both.";
 
     /// <summary>The failure detection timeout multiplier at which a CPU starvation warning is logged.</summary>
     private const int StarvedMultiplier = 8;

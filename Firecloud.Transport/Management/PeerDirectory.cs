@@ -68,6 +68,9 @@ internal sealed class PeerDirectory
     /// </summary>
     public Action<PeerIdentity>? OnClientDenied { get; set; }
 
+    /// <summary>Gets or sets why a peer's protocol versions were rejected, or null if a peer has become reachable since.</summary>
+    public string? VersionError { get; set; }
+
     /// <inheritdoc cref="Timing.LocalHealth.IsOverloaded"/>
     public bool IsOverloaded { get; set; }
 
@@ -119,7 +122,10 @@ internal sealed class PeerDirectory
     public void SetReachable(Address address, bool isReachable)
     {
         if (isReachable)
+        {
             _reachable[address] = true;
+            VersionError = null;
+        }
         else
             _reachable.TryRemove(address, out _);
     }
