@@ -27,6 +27,7 @@ internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long Req
 /// <summary>Diagnoses cluster problems by comparing the statuses that the nodes report.</summary>
 internal static class ClusterChecks
 {
+    private const string VersionHint = " It may run an incompatible version, because another node has logged F111.";
     private const long LowDiskBytes = 2L << 30;
     private const double PacketLossThreshold = 0.05;
     private const long MinDatagramsForLossCheck = 1000;
@@ -108,6 +109,11 @@ internal static class ClusterChecks
                 node.Node,
                 "The node is not responding.",
                 "Check the end of the node's log, and start the node if it is not running."
+                    + (
+                        responding.Exists(n => n.Status!.Counters.GetValueOrDefault("datagramsWrongVersion") > 0)
+                            ? VersionHint
+                            : ""
+                    )
             );
 
     // Returns the addresses of the nodes that report the given reachability for the target node.
@@ -198,7 +204,10 @@ internal static class ClusterChecks
         }
     }
 
-    private static IEnumerable<Finding> FindCriticalZone(List<NodeProbeResult> cell, IReadOnlyList<InventoryNode> inventory)
+    public static IEnumerable<Finding> FindCriticalZone(
+        IReadOnlyList<NodeProbeResult> cell,
+        IReadOnlyList<InventoryNode> inventory
+    )
     {
         var members = cell.MaxBy(n => n.Status!.Epoch)!.Status!.Members;
         if (Zones.FindCriticalZone([.. members.Select(member => (GetZone(member), member.Votes))]) is not { } zone)

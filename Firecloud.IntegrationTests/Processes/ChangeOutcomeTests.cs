@@ -38,6 +38,17 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
+    public async Task MasterMove_warns_of_a_zone_whose_loss_ends_the_quorum()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.zone = east");
+        var run = await Command.RunAsync(
+            Command.Host("master", "move", cluster.GetEndpoint(1), "--node", cluster.GetEndpoint(0))
+        );
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Contains("No quorum remains if zone 'east' fails", run.Errors, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task MemberAdd_reports_an_unknown_outcome_when_another_operator_aborts_the_change()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1], spares: 1);

@@ -1,8 +1,10 @@
 using System.CommandLine;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Host.Doctor;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -236,7 +238,19 @@ internal static class MemberCommands
             json,
             cancellationToken
         );
+        await WarnOfCriticalZoneAsync(client, finalStatus);
         return PrintMembers(finalStatus, json);
+    }
+
+    private static async Task WarnOfCriticalZoneAsync(FirecloudClient client, NodeStatus status)
+    {
+        var peers = status.Members.Where(member => member.Reachable && member.Node != status.Node);
+        var probes = await Task.WhenAll(
+            peers.Select(peer => ClusterSurvey.ProbeAsync(client, peer.Address, TimeSpan.FromSeconds(2)))
+        );
+        NodeProbeResult[] cell = [new(status.Address, status, 0, 0), .. probes];
+        foreach (var finding in ClusterChecks.FindCriticalZone(cell, inventory: []))
+            Printer.PrintError($"Warning: {finding.Problem} {Zones.Remedy}");
     }
 
     private static int? SelectCell(ScaleOutStatus map, int? cell, string? member) =>
