@@ -19,6 +19,7 @@ public sealed class ChartValuesTests
 
     [ConditionalTheory(Needs.Helm)]
     [InlineData("image.repository=", "repository")]
+    [InlineData("image.repository=registry:5000/firecloud:1", "repository")]
     [InlineData("image.tag=latest", "tag")]
     [InlineData("placement.zones=2", "zones")]
     [InlineData("replicas=2", "replicas")]

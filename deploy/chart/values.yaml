@@ -1,6 +1,6 @@
 # docs/operations/kubernetes.md describes the installation.
 image:
-  # The image is in no public registry, so this value is required.
+  # The name without a tag. The image is in no public registry, so this value is required.
   repository: ""
   # An empty string selects the version of the chart. A tag must name one version, so that a restart never upgrades a node.
   tag: ""
@@ -30,7 +30,7 @@ storage:
 
 resources:
   cpu: 500m
-  # The request and the limit, at least 1Gi.
+  # The request and the limit, as a whole number of Gi.
   memory: 2Gi
 
 # A node needs up to 10 s to hand over its shards and to complete its requests.
