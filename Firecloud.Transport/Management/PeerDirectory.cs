@@ -68,7 +68,7 @@ internal sealed class PeerDirectory
     /// </summary>
     public Action<PeerIdentity>? OnClientDenied { get; set; }
 
-    /// <summary>Gets or sets why a peer's protocol versions were rejected, or null if a peer has become reachable since.</summary>
+    /// <summary>Gets or sets why a peer's versions were rejected, or null if a peer has become reachable since.</summary>
     public string? VersionError { get; set; }
 
     /// <inheritdoc cref="Timing.LocalHealth.IsOverloaded"/>
