@@ -136,12 +136,18 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     {
         PeerDirectory.For(system).SetReachable(change.Peer, false);
         TryMarkReported(change.Peer);
-        const string Template =
-            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.";
         if (IsOutageRoutine(change.Peer))
-            log.Info(Template, change.Peer, change.SilentFor.TotalMilliseconds);
+            log.Info(
+                "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
+                change.Peer,
+                change.SilentFor.TotalMilliseconds
+            );
         else
-            log.Warning(Template, change.Peer, change.SilentFor.TotalMilliseconds);
+            log.Warning(
+                "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
+                change.Peer,
+                change.SilentFor.TotalMilliseconds
+            );
         system.EventStream.Publish(change);
     }
 
