@@ -1,8 +1,9 @@
 # A four-node cluster on one machine, for development and testing. Run these commands in the directory of this file:
 #   echo "FIRECLOUD_SECRET=$(firecloud new-secret)" > .env
-#   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud hash-password)" >> .env     # type a password of at least 8 characters
+#   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud new-password password)" >> .env
 #   docker compose up --detach
-# Log in with that password as the user "default": redis-cli -p 7379 --askpass. Library clients use the secret from `firecloud client-secret`.
+# Log in as the user "default": REDISCLI_AUTH=$(cat password) redis-cli -p 7379
+# Library clients use the secret from `firecloud client-secret`.
 # Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients and the
 # firecloud command connect to localhost:8808 through 8811, or to node-0:8808 from a container on the same network.
 x-node: &node

@@ -91,7 +91,7 @@ internal sealed class AccessPolicy
     /// <summary>The error text that explains how to obtain a credential and how to allow anonymous access.</summary>
     public const string Remedy =
         "Log in as a user from firecloud.security.users (firecloud init creates the user admin and writes the file admin-password). "
-        + "To add a user, run firecloud hash-password and add \"NAME HASH read|write|admin\" to that list. "
+        + "To add a user, run firecloud new-password FILE and add \"NAME HASH read|write|admin\" to that list. "
         + "To allow access without a login, set firecloud.security.anonymous-access to status, read, write or admin.";
 
     /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>

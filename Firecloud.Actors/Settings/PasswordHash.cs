@@ -5,11 +5,19 @@ using System.Text;
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Represents a salted password hash that is computed with PBKDF2 and HMAC-SHA-256 (RFC 8018).</summary>
+/// <remarks>
+/// A chosen password needs many iterations, which slow down guessing. A generated password cannot be guessed, so it needs only
+/// one. Only <see cref="Generate"/> creates such a hash, and it accepts no password.
+/// </remarks>
 internal sealed class PasswordHash
 {
     /// <summary>The algorithm name, which is the prefix of every formatted hash.</summary>
     public const string Scheme = "pbkdf2-sha256";
 
+    // Replaces the iteration count in a formatted hash, so that a low count alone never exempts a password from throttling.
+    private const string GeneratedMarker = "generated";
+    private const int GeneratedHexDigits = 32;
+    private const int GeneratedIterations = 1;
     private const int Iterations = 600_000;
     private const int MaxIterations = 10_000_000;
     private const int SaltSize = 16;
@@ -29,7 +37,19 @@ internal sealed class PasswordHash
     /// <summary>Gets the salt in Base64, which identifies the hash and is independent of the password.</summary>
     public string Salt => Convert.ToBase64String(_salt);
 
-    /// <summary>Hashes a password with a new random salt.</summary>
+    /// <summary>Gets a value indicating whether the password was generated, in which case a check takes microseconds.</summary>
+    public bool IsGenerated { get; private init; }
+
+    /// <summary>Generates a password of 128 random bits, and its hash.</summary>
+    public static (string Password, PasswordHash Hash) Generate()
+    {
+        var password = RandomNumberGenerator.GetHexString(GeneratedHexDigits, lowercase: true);
+        var salt = RandomNumberGenerator.GetBytes(SaltSize);
+        var derived = Derive(Encoding.UTF8.GetBytes(password), salt, GeneratedIterations);
+        return (password, new PasswordHash(GeneratedIterations, salt, derived) { IsGenerated = true });
+    }
+
+    /// <summary>Hashes a chosen password with a new random salt.</summary>
     /// <param name="password">The plaintext password.</param>
     public static PasswordHash Create(string password) => Create(Encoding.UTF8.GetBytes(password), Iterations);
 
@@ -51,7 +71,9 @@ internal sealed class PasswordHash
         var parts = text.Split(':');
         if (parts.Length != 4 || parts[0] != Scheme)
             return false;
-        if (!int.TryParse(parts[1], NumberStyles.None, CultureInfo.InvariantCulture, out var iterations))
+        var isGenerated = parts[1] == GeneratedMarker;
+        var iterations = GeneratedIterations;
+        if (!isGenerated && !int.TryParse(parts[1], NumberStyles.None, CultureInfo.InvariantCulture, out iterations))
             return false;
         if (iterations is < 1 or > MaxIterations)
             return false;
@@ -61,19 +83,25 @@ internal sealed class PasswordHash
             return false;
         if (!Convert.TryFromBase64String(parts[3], derived, out var hashSize) || hashSize != HashSize)
             return false;
-        hash = new PasswordHash(iterations, salt[..saltSize].ToArray(), derived[..hashSize].ToArray());
+        hash = new PasswordHash(iterations, salt[..saltSize].ToArray(), derived[..hashSize].ToArray())
+        {
+            IsGenerated = isGenerated,
+        };
         return true;
     }
 
-    /// <summary>Returns true if the password matches this hash. The check takes a few hundred milliseconds by design.</summary>
+    /// <summary>Returns true if the password matches this hash. The check of a chosen password is slow by design.</summary>
     /// <remarks>Trailing zero bytes are rejected, because HMAC pads its key with zeros and would ignore them.</remarks>
     /// <param name="password">The UTF-8 bytes of the password to check.</param>
     public bool Matches(ReadOnlySpan<byte> password) =>
         CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash) && password is not [.., 0];
 
     /// <summary>Returns the hash in the format that is used in configuration files.</summary>
-    public override string ToString() =>
-        string.Create(CultureInfo.InvariantCulture, $"{Scheme}:{_iterations}:{Salt}:{Convert.ToBase64String(_hash)}");
+    public override string ToString()
+    {
+        var cost = IsGenerated ? GeneratedMarker : _iterations.ToString(CultureInfo.InvariantCulture);
+        return $"{Scheme}:{cost}:{Salt}:{Convert.ToBase64String(_hash)}";
+    }
 
     private static byte[] Derive(ReadOnlySpan<byte> password, byte[] salt, int iterations) =>
         Rfc2898DeriveBytes.Pbkdf2(password, salt, iterations, HashAlgorithmName.SHA256, HashSize);

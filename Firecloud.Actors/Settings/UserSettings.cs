@@ -15,7 +15,8 @@ internal sealed record UserSettings(
     IReadOnlyList<string> Prefixes
 )
 {
-    private const int MaxPasswords = 2;
+    /// <summary>The maximum number of passwords of one user.</summary>
+    public const int MaxPasswords = 2;
 
     /// <summary>Gets a value indicating whether the user may run Lua scripts.</summary>
     public bool MayRunScripts { get; init; } = true;
@@ -59,7 +60,7 @@ internal sealed record UserSettings(
 
     private static UserSettings Parse(string text, Func<string, ConfigurationException> invalid)
     {
-        const string HashRemedy = "Run 'firecloud hash-password' to create a hash.";
+        const string HashRemedy = "Run 'firecloud new-password FILE' to create a password and its hash.";
         if (text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is not [var name, var hashes, var rights, .. var prefixes])
             throw invalid($"the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". {HashRemedy}");
         List<PasswordHash> passwords = [];

@@ -6,7 +6,14 @@ namespace Firecloud.Actors.Settings;
 /// <summary>The credentials of one user.</summary>
 /// <param name="Passwordless">The credential for a certificate or a client secret, which never has admin rights.</param>
 /// <param name="Passwords">One credential for each password.</param>
-internal sealed record UserCredentials(Credential Passwordless, IReadOnlyList<Credential> Passwords);
+internal sealed record UserCredentials(Credential Passwordless, IReadOnlyList<Credential> Passwords)
+{
+    /// <summary>Gets the passwords that have a fast hash.</summary>
+    public IReadOnlyList<Credential> Generated { get; } = [.. Passwords.Where(credential => credential.Password!.IsGenerated)];
+
+    /// <summary>Gets the passwords that have a slow hash.</summary>
+    public IReadOnlyList<Credential> Chosen { get; } = [.. Passwords.Where(credential => !credential.Password!.IsGenerated)];
+}
 
 /// <summary>Holds the current users of all listeners. Any thread may read the table while one thread replaces it.</summary>
 internal sealed class UserTable

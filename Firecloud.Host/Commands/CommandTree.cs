@@ -51,7 +51,12 @@ internal static class CommandTree
             new("Back up and transfer data", [.. BackupCommands.CreateAll(nodes, json)]),
             new(
                 "Create credentials",
-                [SecretOptions.CreateNewSecretCommand(), SecretOptions.CreateClientSecretCommand(), HashPasswordCommand.Create()]
+                [
+                    SecretOptions.CreateNewSecretCommand(),
+                    SecretOptions.CreateClientSecretCommand(),
+                    NewPasswordCommand.Create(),
+                    HashPasswordCommand.Create(),
+                ]
             ),
             new("Set up the shell", [CompletionCommand.Create()]),
         ];

@@ -13,7 +13,7 @@ internal static class HashPasswordCommand
     {
         var hash = new Command(
             "hash-password",
-            "Read a password from the first line of standard input and print its hash for use in firecloud.security.users."
+            "Read a chosen password from the first line of standard input and print its hash for use in firecloud.security.users. The hash is slow to check, so use new-password for applications."
         );
         hash.SetAction(_ => HashPassword());
         return hash;

@@ -50,8 +50,8 @@ dotnet_load=$!
 for machine in $machines; do wait_until cmp $cluster/app-password $cluster/$machine/password-in-use; done
 
 echo "Rotating the password."
-old_password="$(< $cluster/app-password)" new_password="$(openssl rand -hex 16)"
-new_hash="$($firecloud hash-password <<< "$new_password")"
+new_hash="$($firecloud new-password $cluster/new-password)"
+old_password="$(< $cluster/app-password)" new_password="$(< $cluster/new-password)"
 on_all "sed -i 's#\"app #&$new_hash|#' /etc/firecloud/firecloud.conf && systemctl reload firecloud"
 for machine in $machines; do wait_until accepts $machine "$new_password"; done
 replace $cluster/app-password <<< "$new_password"

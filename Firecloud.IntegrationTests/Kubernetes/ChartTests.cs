@@ -13,7 +13,7 @@ namespace Firecloud.IntegrationTests.Kubernetes;
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
 {
-    private const string Password = "a password";
+    private static readonly (string Password, PasswordHash Hash) Login = PasswordHash.Generate();
 
     private static readonly int[] AllMembers = [.. Enumerable.Range(0, PodCluster.Members)];
 
@@ -60,10 +60,9 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
     private void CreateSecrets()
     {
         var server = _pki.IssueServer();
-        var hash = PasswordHash.Create(Password);
         var (secret, tls) = (Pods.GetVolume("firecloud"), Pods.GetVolume("firecloud-tls"));
         File.Copy(_pki.Write("members", TestSecrets.Members), $"{secret}/members");
-        File.Copy(_pki.Write("users", $"firecloud.security.users = [\"default {hash} write\"]"), $"{secret}/users.conf");
+        File.Copy(_pki.Write("users", $"firecloud.security.users = [\"default {Login.Hash} write\"]"), $"{secret}/users.conf");
         File.Copy(server.ChainFile, $"{tls}/tls.crt");
         File.Copy(server.KeyFile, $"{tls}/tls.key");
     }
@@ -80,7 +79,7 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
             await ReplaceAsync([member], Pods.DeleteAsync);
     }
 
-    // A gap is a time without an acknowledged write. It includes two logins, each of which hashes the password.
+    // A gap is a time without an acknowledged write.
     private async Task WriteDuringAsync(string title, Func<Task> action, double maxGapSeconds = 5)
     {
         var running = action();
@@ -133,7 +132,7 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(1));
         var address = Pods.Resolve(member);
         var client = await RespClient.ConnectAsync(address, Pods.GetPort(port), s => _pki.AuthenticateAsync(s), timeout.Token);
-        await ExecuteAsync(client, "AUTH", Password);
+        await ExecuteAsync(client, "AUTH", Login.Password);
         return client;
     }
 

@@ -38,6 +38,7 @@ public sealed class InitCommandTests : IDisposable
                 ("admin", AccessLevel.Admin, AccessLevel.None),
                 (admin.Name, admin.Level, settings.Access.Anonymous.Level)
             );
+            Assert.True(admin.Passwords[0].IsGenerated);
             Assert.True(admin.Passwords[0].Matches(Encoding.UTF8.GetBytes(password)));
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }

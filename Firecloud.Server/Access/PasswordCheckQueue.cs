@@ -1,6 +1,6 @@
 // Password verification is deliberately slow, and unauthenticated clients can request it. This queue bounds the cost. It has a
-// fixed capacity, runs one check at a time, and serves client addresses round-robin. A queued check is dropped when its last
-// client stops waiting. An address needs no limit here, because it makes one attempt at a time (see LoginSource.Turn).
+// fixed capacity, runs one check at a time, and serves client addresses round-robin. An address needs no limit here, because
+// it makes one attempt at a time (see LoginSource.Turn).
 namespace Firecloud.Server.Access;
 
 /// <summary>A bounded queue that runs slow password checks one at a time. This class is thread-safe.</summary>
@@ -15,13 +15,13 @@ internal sealed class PasswordCheckQueue
     private bool _isWorking;
     private long _scheduleOrder = 2;
 
-    /// <summary>True if a password check is running.</summary>
-    public bool IsBusy
+    /// <summary>Gets the number of checks that have not started.</summary>
+    public int WaitingCount
     {
         get
         {
             lock (_lock)
-                return _running is not null;
+                return _waiting.Count;
         }
     }
 
@@ -29,16 +29,8 @@ internal sealed class PasswordCheckQueue
     /// <param name="password">A digest that identifies the combination of user name and password.</param>
     /// <param name="source">The address that the login attempt comes from.</param>
     /// <param name="matches">The slow function that verifies the password.</param>
-    /// <param name="cancellationToken">
-    /// A token that is canceled when the client stops waiting. A check that has already started still returns its result.
-    /// </param>
     /// <returns>Null if the queue is full. Otherwise, a task whose result indicates whether the password matches.</returns>
-    public Task<bool>? TryEnqueueAsync(
-        string password,
-        LoginSource source,
-        Func<bool> matches,
-        CancellationToken cancellationToken
-    )
+    public Task<bool>? TryEnqueueAsync(string password, LoginSource source, Func<bool> matches)
     {
         lock (_lock)
         {
@@ -51,37 +43,12 @@ internal sealed class PasswordCheckQueue
                     source.ScheduleOrder = _scheduleOrder - 1;
                 check = new Check(password, source, matches);
                 _waiting.Add(check);
+                // A series of checks would block a thread of the pool, which serves all other clients, for seconds.
                 if (!_isWorking)
-                    _ = Task.Run(ProcessQueue, CancellationToken.None);
+                    new Thread(ProcessQueue) { IsBackground = true, Name = "Password checks" }.Start();
                 _isWorking = true;
             }
-            check.WaiterCount++;
-            return WaitAsync(check, cancellationToken);
-        }
-    }
-
-    private async Task<bool> WaitAsync(Check check, CancellationToken cancellationToken)
-    {
-        try
-        {
-            return await check.Completion.Task.WaitAsync(cancellationToken);
-        }
-        catch (OperationCanceledException) when (!TryRemoveWaiter(check))
-        {
-            return await check.Completion.Task;
-        }
-    }
-
-    // Removes one waiter from a queued check. Returns false if the check is no longer queued, for example because it has started.
-    private bool TryRemoveWaiter(Check check)
-    {
-        lock (_lock)
-        {
-            if (!_waiting.Contains(check))
-                return false;
-            if (--check.WaiterCount == 0)
-                _waiting.Remove(check);
-            return true;
+            return check.Completion.Task;
         }
     }
 
@@ -123,8 +90,6 @@ internal sealed class PasswordCheckQueue
         public LoginSource Source => source;
 
         public Func<bool> Matches => matches;
-
-        public int WaiterCount { get; set; }
 
         public TaskCompletionSource<bool> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
     }

@@ -1,9 +1,12 @@
-// Passwords are verified with PBKDF2, which is deliberately slow. The result is cached for both valid and invalid credentials, so
-// repeated logins cause no further PBKDF2 work. The cache holds only an HMAC of the credentials, computed with a per-process key.
+// A generated password is cheap to check and cannot be guessed, so it is accepted before any queue or throttling applies.
 //
-// A cached password succeeds immediately, so every other response tells the client that its guess was wrong, even a refusal or a
-// delay. Each such attempt therefore counts as a failure of its sources: the client's address and, if the client is logged in,
-// its user. A source makes one attempt at a time, so that it cannot start more guesses before the earlier ones have been counted.
+// The check of a chosen password is deliberately slow. The result is cached for both valid and invalid credentials, so repeated
+// logins cause no further work. The cache holds only an HMAC of the credentials, computed with a per-process key.
+//
+// A cached password succeeds immediately, so even a delay or a refusal can tell the client that its guess was wrong. Guesses are
+// counted for their sources: the client's address and, if the client is logged in, its user. A source makes one attempt at a
+// time, and an attempt that has its turn runs to completion even if the client leaves. An attacker therefore gains nothing by
+// leaving, and a client that has timed out finds the result in the cache when it retries.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Security.Cryptography;
@@ -30,22 +33,27 @@ internal sealed class UserRegistry
     private const int MaxSources = 4096;
     private const int MaxCredentialLength = 1024;
 
+    private static readonly PasswordHash GeneratedDecoy = PasswordHash.Generate().Hash;
+
     private readonly UserTable _users;
     private readonly TimeProvider _time;
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
-    private readonly PasswordCheckQueue _checks = new();
+    private readonly PasswordCheckQueue _checks;
     private readonly Lock _lock = new();
     private readonly ConcurrentDictionary<string, Credential> _validCredentials = [];
     private readonly HashSet<string> _invalidCredentials = [];
+    private readonly HashSet<string> _refusedCredentials = [];
     private readonly Dictionary<IPAddress, LoginSource> _sources = [];
     private readonly ConcurrentDictionary<string, LoginSource> _userSources = [];
 
     /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
-    public UserRegistry(UserTable users, TimeProvider time)
+    /// <param name="checks">The queue for slow password checks, or null to create one.</param>
+    public UserRegistry(UserTable users, TimeProvider time, PasswordCheckQueue? checks = null)
     {
         _users = users;
         _time = time;
+        _checks = checks ?? new PasswordCheckQueue();
     }
 
     /// <summary>True if at least one user is configured.</summary>
@@ -67,8 +75,28 @@ internal sealed class UserRegistry
     /// <param name="password">The password, which may contain arbitrary bytes.</param>
     /// <param name="clientAddress">The IP address of the client, or null if it is unknown.</param>
     /// <param name="currentUser">The user as whom the client is already logged in, or null.</param>
+    /// <param name="audit">Receives the result, even if the client has stopped waiting for it.</param>
     /// <param name="cancellationToken">A token that is canceled when the client stops waiting for the result.</param>
-    public async Task<LoginResult> LogInAsync(
+    public Task<LoginResult> LogInAsync(
+        string name,
+        byte[] password,
+        IPAddress? clientAddress,
+        Principal? currentUser,
+        Action<LoginResult> audit,
+        CancellationToken cancellationToken
+    )
+    {
+        return AuthenticateAndAuditAsync().WaitAsync(cancellationToken);
+
+        async Task<LoginResult> AuthenticateAndAuditAsync()
+        {
+            var login = await AuthenticateAsync(name, password, clientAddress, currentUser, cancellationToken);
+            audit(login);
+            return login;
+        }
+    }
+
+    private async Task<LoginResult> AuthenticateAsync(
         string name,
         byte[] password,
         IPAddress? clientAddress,
@@ -78,6 +106,8 @@ internal sealed class UserRegistry
     {
         if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || !HasUsers)
             return InvalidCredentials(wasVerified: false);
+        if (FindGenerated(name, password) is { } principal)
+            return new LoginResult(principal, null, WasVerified: true);
         var address = GetOrAddSource(ConnectionLimiter.NormalizeAddress(clientAddress));
         LoginSource[] sources = currentUser is { IsAnonymous: false }
             ? [_userSources.GetOrAdd(currentUser.Name, user => new LoginSource($"user {user}")), address]
@@ -87,7 +117,7 @@ internal sealed class UserRegistry
         {
             for (; turns < sources.Length; turns++)
                 await sources[turns].Turn.WaitAsync(cancellationToken);
-            var login = await AttemptAsync(name, password, sources, cancellationToken);
+            var login = await AttemptAsync(name, password, sources);
             if (login.User is not null)
                 Array.ForEach(sources, source => source.RecordSuccess(name));
             return login;
@@ -100,15 +130,10 @@ internal sealed class UserRegistry
     }
 
     // The caller holds the Turn semaphore of each source. The last source is the client's address.
-    private async Task<LoginResult> AttemptAsync(
-        string name,
-        byte[] password,
-        LoginSource[] sources,
-        CancellationToken cancellationToken
-    )
+    private async Task<LoginResult> AttemptAsync(string name, byte[] password, LoginSource[] sources)
     {
         var version = _users.Version;
-        var passwords = _users.ByName.GetValueOrDefault(name)?.Passwords ?? [];
+        var passwords = _users.ByName.GetValueOrDefault(name)?.Chosen ?? [];
         var digest = Convert.ToHexString(
             HMACSHA256.HashData(
                 _key,
@@ -130,42 +155,42 @@ internal sealed class UserRegistry
             if (_invalidCredentials.Contains(attempt))
                 return isThrottled ? Throttled() : InvalidCredentials(wasVerified: false);
         }
-        bool? isValid = null;
-        try
+        var check = isThrottled ? null : _checks.TryEnqueueAsync(attempt, sources[^1], () => Verify(digest, password, passwords));
+        if (check is null)
         {
-            if (isThrottled)
-            {
-                // A cache miss proves that the password is wrong only if all of the user's valid passwords are cached.
-                if (passwords.All(_validCredentials.Values.Contains))
-                    RememberFailure(attempt);
-                return Throttled();
-            }
-            var check = _checks.TryEnqueueAsync(
-                attempt,
-                sources[^1],
-                () => Verify(digest, password, passwords),
-                cancellationToken
-            );
-            isValid = check is null ? null : await check;
-            if (isValid is null)
-                return new LoginResult(null, LoginErrors.TooManyLogins, WasVerified: false);
-            if (!isValid.Value)
-                RememberFailure(attempt);
-            return FindCached(digest) is { } user
-                ? new LoginResult(user, null, WasVerified: true)
-                : InvalidCredentials(wasVerified: true);
+            // The refusal reveals a cache miss, so it counts as a guess. The password may be right, so its retries do not count.
+            var refusal = isThrottled ? Throttled() : new LoginResult(null, LoginErrors.TooManyLogins, WasVerified: false);
+            if (Remember(_refusedCredentials, attempt))
+                RecordFailure();
+            return refusal;
         }
-        finally
+        if (!await check)
         {
-            if (isValid != true)
-                Array.ForEach(sources, source => source.RecordFailure(name, _time.MonotonicMs()));
+            Remember(_invalidCredentials, attempt);
+            RecordFailure();
         }
+        return FindCached(digest) is { } user
+            ? new LoginResult(user, null, WasVerified: true)
+            : InvalidCredentials(wasVerified: true);
+
+        void RecordFailure() => Array.ForEach(sources, source => source.RecordFailure(name, _time.MonotonicMs()));
 
         LoginResult Throttled() =>
             new(null, LoginErrors.Throttled(slowest.Name, slowest.GetRemainingDelayMs(name, nowMs)), WasVerified: false);
     }
 
     private static LoginResult InvalidCredentials(bool wasVerified) => new(null, LoginErrors.WrongPassword, wasVerified);
+
+    private Principal? FindGenerated(string name, byte[] password)
+    {
+        var candidates = _users.ByName.GetValueOrDefault(name)?.Generated ?? [];
+        if (candidates.FirstOrDefault(candidate => candidate.Password!.Matches(password)) is { } match)
+            return match.User;
+        // As in Verify, the duration of a failure must not depend on the user.
+        for (var i = candidates.Count; i < UserSettings.MaxPasswords; i++)
+            _ = GeneratedDecoy.Matches(password);
+        return null;
+    }
 
     private Principal? FindCached(string digest) =>
         _validCredentials.TryGetValue(digest, out var credential) && !credential.IsRevoked ? credential.User : null;
@@ -180,19 +205,20 @@ internal sealed class UserRegistry
             return true;
         }
         // Every failure computes the same number of hashes, so that the response time does not reveal which users exist.
-        var decoys = _users.ByName.Values.MaxBy(user => user.Passwords.Count)?.Passwords ?? [];
+        var decoys = _users.ByName.Values.MaxBy(user => user.Chosen.Count)?.Chosen ?? [];
         foreach (var decoy in decoys.Skip(candidates.Count))
             _ = decoy.Password!.Matches(password);
         return false;
     }
 
-    private void RememberFailure(string attempt)
+    // Returns false if the set already contains the attempt.
+    private bool Remember(HashSet<string> attempts, string attempt)
     {
         lock (_lock)
         {
-            if (_invalidCredentials.Count == MaxCachedFailures)
-                _invalidCredentials.Clear();
-            _invalidCredentials.Add(attempt);
+            if (attempts.Count == MaxCachedFailures)
+                attempts.Clear();
+            return attempts.Add(attempt);
         }
     }
 

@@ -35,6 +35,23 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 
     /// <summary>Closes the authenticated connection, and logs the given reason.</summary>
     public Action<string> Abort { get; set; } = _ => { };
+
+    /// <summary>True while the client waits for the node to check its password.</summary>
+    public bool IsAwaitingCheck { get; private set; }
+
+    /// <summary>Runs a password check, during which the login timeout does not apply, because the delay is the node's.</summary>
+    public async Task<T> SuspendLoginTimeoutAsync<T>(Func<Task<T>> check)
+    {
+        IsAwaitingCheck = true;
+        try
+        {
+            return await check();
+        }
+        finally
+        {
+            IsAwaitingCheck = false;
+        }
+    }
 }
 
 /// <summary>The maximum number of connections of each kind.</summary>
@@ -169,13 +186,14 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     }
 
     /// <summary>
-    /// Returns the connections that are still unauthenticated and were accepted or logged out before the given monotonic time.
+    /// Returns the connections that are still unauthenticated and were accepted or logged out before the given monotonic time,
+    /// except those that wait for a password check.
     /// </summary>
     public IReadOnlyList<ConnectionSlot> GetUnauthenticatedBefore(long beforeMs)
     {
         lock (_lock)
         {
-            return [.. _unauthenticated.TakeWhile(s => s.UnauthenticatedSinceMs < beforeMs)];
+            return [.. _unauthenticated.TakeWhile(s => s.UnauthenticatedSinceMs < beforeMs).Where(s => !s.IsAwaitingCheck)];
         }
     }
 

@@ -206,15 +206,11 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             )
                 return credential.User;
             connection.Login = null;
-            var remoteAddress = context.Connection.RemoteIpAddress;
-            var login = await users.LogInAsync(name, password, remoteAddress, currentUser: null, context.RequestAborted);
+            var login = await LogInAsync(context, name, password);
             connection.Login = login.User is null ? null : (credentials, login.User);
             if (login.User is not null)
-                // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
-                // audited separately.
                 return login.User;
             MarkAudited(context);
-            audit.LogLogin(remoteAddress, users.GetAuditName(name), login);
             await ChallengeAsync(context, login.Error!);
             return null;
         }
@@ -225,6 +221,20 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             return anonymous;
         await ChallengeAsync(context, users.HasUsers ? LoginRequired : reason);
         return null;
+    }
+
+    private Task<LoginResult> LogInAsync(HttpContext context, string name, byte[] password)
+    {
+        var remoteAddress = context.Connection.RemoteIpAddress;
+        return users.LogInAsync(name, password, remoteAddress, currentUser: null, AuditFailure, context.RequestAborted);
+
+        // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
+        // audited separately.
+        void AuditFailure(LoginResult login)
+        {
+            if (login.User is null)
+                audit.LogLogin(remoteAddress, users.GetAuditName(name), login);
+        }
     }
 
     // Responds with 401 and a Basic authentication challenge, or with 403 if no users are configured. Without users, a challenge

@@ -35,7 +35,7 @@ public sealed class RespLoginTests
         Assert.InRange(order.ToList().IndexOf("honest"), 0, 1);
 
         Task<bool>? Enqueue(LoginSource source, string password) =>
-            checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
+            checks.TryEnqueueAsync(password, source, () => Check(password));
 
         bool Check(string password)
         {
@@ -69,7 +69,7 @@ public sealed class RespLoginTests
         Assert.InRange(order.ToList().IndexOf("honest"), 3, 4);
 
         Task<bool>? Enqueue(LoginSource source, string password) =>
-            checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
+            checks.TryEnqueueAsync(password, source, () => Check(password));
 
         bool Check(string password)
         {
@@ -80,35 +80,20 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task PasswordCheckQueue_does_not_run_canceled_or_duplicate_checks()
+    public async Task PasswordCheckQueue_does_not_run_duplicate_checks()
     {
         var (checks, done, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        using var cancellation = new CancellationTokenSource();
-        var first = Enqueue("first", CancellationToken.None);
-        await WaitUntilAsync(() => checks.IsBusy);
-        var (canceled, canceledShared) = (Enqueue("left", cancellation.Token), Enqueue("shared", cancellation.Token));
-        var shared = Enumerable.Range(0, 100).Select(_ => Enqueue("shared", CancellationToken.None)).ToList();
-        await cancellation.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => canceled);
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => canceledShared);
-        gate.Release(10);
-        await first;
-        await Task.WhenAll(shared);
-        await WaitUntilAsync(() => !checks.IsBusy);
+        var logins = Enumerable.Range(0, 100).Select(i => Enqueue(i % 2 == 0 ? "first" : "shared")).ToList();
+        gate.Release(logins.Count);
+        await Task.WhenAll(logins);
         Assert.Equal(["first", "shared"], done);
 
-        Task<bool> Enqueue(string password, CancellationToken cancelled) =>
-            checks.TryEnqueueAsync(
-                password,
-                new LoginSource("legitimate"),
-                () =>
-                {
-                    gate.Wait();
-                    done.Enqueue(password);
-                    return true;
-                },
-                cancelled
-            )!;
+        Task<bool> Enqueue(string password) => checks.TryEnqueueAsync(password, new LoginSource("legitimate"), () =>
+            {
+                gate.Wait();
+                done.Enqueue(password);
+                return true;
+            })!;
     }
 
     [Fact]
@@ -148,7 +133,7 @@ public sealed class RespLoginTests
         Assert.NotNull((await LogInAsync("open sesame", AttackerAddress)).User);
 
         Task<LoginResult> LogInAsync(string password, IPAddress from) =>
-            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, null, CancellationToken.None);
+            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, null, _ => { }, CancellationToken.None);
     }
 
     [Fact]
@@ -275,11 +260,5 @@ public sealed class RespLoginTests
         Assert.True(reduced.Clients + reduced.Unauthenticated + reduced.Closing + 500 < 1024);
         var error = Assert.Throws<ConfigurationException>(() => ConnectionQuota.Compute(settings, 256, 250));
         Assert.Contains("ulimit -n", error.Message, StringComparison.Ordinal);
-    }
-
-    private static async Task WaitUntilAsync(Func<bool> condition)
-    {
-        for (var deadline = DateTime.UtcNow.AddSeconds(30); !condition(); await Task.Delay(1))
-            Assert.True(DateTime.UtcNow < deadline);
     }
 }

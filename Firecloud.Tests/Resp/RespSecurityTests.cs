@@ -180,7 +180,7 @@ public sealed class RespSecurityTests
     [InlineData(
         "users = [\"a secret read\"]",
         "firecloud.security.users = *** (entry 1)",
-        "Run 'firecloud hash-password' to create a hash"
+        "Run 'firecloud new-password FILE' to create a password and its hash"
     )]
     [InlineData("audit = all", "firecloud.security.audit = all", "must be off, admin")]
     [InlineData("scripts.enabled = perhaps", "firecloud.resp.scripts.enabled = perhaps", "Expected on or off")]
@@ -241,12 +241,35 @@ public sealed class RespSecurityTests
     }
 
     [Fact, Trait("Category", "Extended")]
+    public async Task New_password_command_saves_a_private_password_and_never_uses_an_existing_file()
+    {
+        var path = Path.Combine(Path.GetTempPath(), Path.GetRandomFileName());
+        try
+        {
+            var result = await Command.RunAsync(Command.Host("new-password", path));
+            var repeated = await Command.RunAsync(Command.Host("new-password", path));
+
+            Assert.Equal((2, ""), (repeated.ExitCode, repeated.Output));
+            Assert.True(PasswordHash.TryParse(result.Output.Trim(), out var hash), $"{result}");
+            Assert.True(hash!.IsGenerated);
+            Assert.True(hash.Matches(await File.ReadAllBytesAsync(path)));
+            if (!OperatingSystem.IsWindows())
+                Assert.Equal(UnixFileMode.UserRead | UnixFileMode.UserWrite, File.GetUnixFileMode(path));
+        }
+        finally
+        {
+            File.Delete(path);
+        }
+    }
+
+    [Fact, Trait("Category", "Extended")]
     public async Task Hash_password_command_prints_a_salted_hash_of_a_valid_password()
     {
         var result = await Command.RunAsync(Command.Host("hash-password"), "correct horse\n");
         Assert.True(result.ExitCode == 0, $"{result}");
         Assert.True(PasswordHash.TryParse(result.Output.Trim(), out var hash));
         Assert.True(hash!.Matches("correct horse"u8));
+        Assert.False(hash.IsGenerated);
         Assert.NotEqual(result.Output, (await Command.RunAsync(Command.Host("hash-password"), "correct horse\n")).Output);
         var tooShort = await Command.RunAsync(Command.Host("hash-password"), "short\n");
         Assert.Equal(

@@ -79,9 +79,10 @@ public sealed class PasswordGuessingTests
         for (var i = 0; i < Guesses; i++)
         {
             using var cancellation = new CancellationTokenSource();
-            Task guess = _users.LogInAsync("admin", [(byte)i], GetAddress(1), null, cancellation.Token);
+            Task guess = _users.LogInAsync("admin", [(byte)i], GetAddress(1), null, _ => { }, cancellation.Token);
             await cancellation.CancelAsync();
             await guess.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+            await LogInAsync("reader", Password); // Waits until the abandoned guess has ended its turn.
         }
         Assert.Null((await LogInAsync("admin", Password)).User);
     }
@@ -109,8 +110,22 @@ public sealed class PasswordGuessingTests
         Assert.All(logins, login => Assert.NotNull(login.User));
     }
 
+    [Fact]
+    public void Hash_with_one_iteration_does_not_count_as_generated()
+    {
+        Assert.True(PasswordHash.TryParse($"{PasswordHash.Create("chosen"u8.ToArray(), 1)}", out var hash));
+        Assert.False(hash!.IsGenerated);
+    }
+
     private static IPAddress GetAddress(int host) => new([192, 0, 2, (byte)host]);
 
     private Task<LoginResult> LogInAsync(string name, string password, int host = 1, Principal? currentUser = null) =>
-        _users.LogInAsync(name, Encoding.UTF8.GetBytes(password), GetAddress(host), currentUser, CancellationToken.None);
+        _users.LogInAsync(
+            name,
+            Encoding.UTF8.GetBytes(password),
+            GetAddress(host),
+            currentUser,
+            _ => { },
+            CancellationToken.None
+        );
 }

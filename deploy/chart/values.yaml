@@ -6,7 +6,8 @@ image:
   tag: ""
   pullSecrets: []
 
-# The Secret with the keys "members" (the member secret) and "users.conf".
+# The Secret with the keys "members" (the member secret) and "users.conf". Generate the password of each user with
+# `firecloud new-password`, so that clients can log in to a restarted pod without delay.
 secretName: firecloud
 
 tls:

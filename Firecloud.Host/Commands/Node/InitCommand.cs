@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Shell;
@@ -152,8 +151,7 @@ internal static class InitCommand
                 $"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents."
             );
         var areHostsUnique = members.Select(m => m.Host).Distinct().Count() == members.Count;
-        var password = RandomNumberGenerator.GetHexString(32, lowercase: true);
-        var hash = PasswordHash.Create(password);
+        var (password, hash) = PasswordHash.Generate();
         for (var i = 0; i < members.Count; i++)
         {
             // Name the directory after the host exactly as the user typed it, so that scripts can predict the name.

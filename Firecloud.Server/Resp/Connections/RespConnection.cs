@@ -169,7 +169,9 @@ internal sealed class RespConnection : IClientContext
     }
 
     public Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation) =>
-        Session.User is null ? _input.RunWhileReadingAsync(operation) : operation(_context.ConnectionClosed);
+        Session.User is null
+            ? _slot.SuspendLoginTimeoutAsync(() => _input.RunWhileReadingAsync(operation))
+            : operation(_context.ConnectionClosed);
 
     /// <summary>Serves the client until the connection closes.</summary>
     public async Task RunAsync()

@@ -175,15 +175,15 @@ internal static class ConnectionCommands
                 : name == session.Anonymous.Name ? new LoginResult(session.Anonymous, null, false)
                 : new LoginResult(null, LoginErrors.WrongPassword, false);
         }
-        LoginResult login;
         try
         {
-            login = await call.Client.RunWhileReadingAsync(cancellationToken =>
+            return await call.Client.RunWhileReadingAsync(cancellationToken =>
                 server.Users.LogInAsync(
                     name,
                     password,
                     (session.RemoteEndPoint as IPEndPoint)?.Address,
                     session.User,
+                    login => server.Audit.LogLogin(session.RemoteEndPoint, server.Users.GetAuditName(name), login),
                     cancellationToken
                 )
             );
@@ -194,8 +194,6 @@ internal static class ConnectionCommands
             // The login was canceled, because the client disconnected or exceeded the input limit for unauthenticated clients.
             return new LoginResult(null, RespErrors.UnauthenticatedInputTooLarge, false);
         }
-        server.Audit.LogLogin(session.RemoteEndPoint, server.Users.GetAuditName(name), login);
-        return login;
     }
 
     private static ResponseWriter Ping(CommandCall call)
