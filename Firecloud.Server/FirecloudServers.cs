@@ -62,7 +62,7 @@ public sealed class FirecloudServers : IAsyncDisposable
                 servers.Resp = servers.Track(await RespServer.StartAsync(system, node, users));
             if (settings.Access.TextClient is not null)
                 servers.Track(await Kv739Server.StartAsync(system, node));
-            node.Drain.StopServers = () => servers._stopping.Value;
+            node.Drain.StopServers = servers.HandOverAndStopAsync;
             return servers;
         }
         catch
@@ -76,10 +76,17 @@ public sealed class FirecloudServers : IAsyncDisposable
     /// <remarks>The coordinated shutdown of the node's actor system also stops the servers.</remarks>
     public ValueTask DisposeAsync() => new(_stopping.Value);
 
+    private async Task HandOverAndStopAsync()
+    {
+        if (Resp is not null && !_stopping.IsValueCreated)
+            await Resp.Switchover.MoveClientsAsync();
+        await _stopping.Value;
+    }
+
     private async Task StopAsync()
     {
         if (Resp is not null)
-            await Resp.DrainAsync();
+            await Resp.Switchover.CloseConnectionsAsync();
         while (_running.TryPop(out var server))
             await server.DisposeAsync();
     }

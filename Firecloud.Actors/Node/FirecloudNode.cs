@@ -338,8 +338,8 @@ public sealed class FirecloudNode : IExtension, IStore
         return local.Completion.Task.WaitAsync(cancellationToken);
     }
 
-    /// <summary>Reports the addresses of this node's Redis listeners to all members.</summary>
-    internal void Advertise(RedisAddresses addresses) => _supervisor.Tell(addresses, ActorRefs.NoSender);
+    /// <summary>Reports the state of this node's Redis listeners to all members.</summary>
+    internal void Advertise(RedisListeners listeners) => _supervisor.Tell(listeners, ActorRefs.NoSender);
 
     /// <summary>Sends published messages to the other members. The caller delivers them to the local subscribers.</summary>
     internal void Publish(Publication publication) => _context.Peers[_context.Self].PubSub.Tell(publication, ActorRefs.NoSender);

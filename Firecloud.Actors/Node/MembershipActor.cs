@@ -47,7 +47,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private readonly HealthSampler _healthSampler;
     private readonly HealthMonitor _health;
-    private readonly RedisAddresses[] _redisAddresses = [.. Enumerable.Repeat(RedisAddresses.None, Votes.MaxMembers)];
+    private readonly RedisListeners[] _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
     private MemberProblems _problems;
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
@@ -134,8 +134,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 _problems = _problems.With(_node.Self, HealthProblem.Shutdown);
                 RepeatHeartbeatResponses();
                 break;
-            case RedisAddresses addresses:
-                SetRedisAddresses(_node.Self, addresses);
+            case RedisListeners listeners:
+                SetRedisListeners(_node.Self, listeners);
                 RepeatHeartbeatResponses();
                 break;
             case PeerReachable peer:
@@ -201,7 +201,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         foreach (var member in (previous.Votes.AllMembers - unchangedMembers).Without(_node.Self))
         {
             _problems = _problems.With(member, HealthProblem.None);
-            SetRedisAddresses(member, RedisAddresses.None);
+            SetRedisListeners(member, RedisListeners.None);
         }
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
@@ -312,7 +312,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             WallMs = _node.Time.UnixMs(),
             Problem = _problems[_node.Self],
             Delays = _health.Delays,
-            RedisAddresses = _redisAddresses[_node.Self],
+            RedisListeners = _redisListeners[_node.Self],
         };
         _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(response), ActorRefs.NoSender);
     }
@@ -333,7 +333,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _reachability.OnResponseReceived(response.From);
         _bootstrap.OnHeartbeatResponse(response);
         _problems = _problems.With(response.From, response.Problem);
-        SetRedisAddresses(response.From, response.RedisAddresses);
+        SetRedisListeners(response.From, response.RedisListeners);
         _health.OnHeartbeatResponse(response.From, response.Delays, nowMs - response.HeartbeatSentMs);
         // The cluster time must include this member's clock before the member counts towards a quorum.
         _node.Clock.OnSample(response.From, response.WallMs, response.HeartbeatSentMs, nowMs);
@@ -342,13 +342,20 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
     }
 
-    private void SetRedisAddresses(int member, RedisAddresses addresses)
+    private void SetRedisListeners(int member, RedisListeners listeners)
     {
-        if (_redisAddresses[member] == addresses)
+        if (_redisListeners[member] == listeners)
             return;
-        _redisAddresses[member] = addresses;
+        _redisListeners[member] = listeners;
         if (_lastView is not null)
-            _node.Service = _node.Service.Update(_node, _lastView, _redisAddresses);
+            PublishServiceView(_lastView);
+    }
+
+    private void PublishServiceView(MembershipViewChanged view)
+    {
+        var previous = _node.Service;
+        _node.Service = previous.Update(_node.Configuration, _node.Self, view, _redisListeners, NowMs);
+        previous.MarkReplaced();
     }
 
     // Handles a frame from a different epoch. If the sender is behind this node, sends it the local configuration. If the sender
@@ -481,7 +488,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             RepeatHeartbeatResponses();
         LogViewChanges(view);
         _node.ClusterId = view.ClusterId;
-        _node.Service = _node.Service.Update(_node, view, _redisAddresses);
+        PublishServiceView(view);
         _lastView = view;
         var localPeer = _node.Peers[_node.Self];
         localPeer.Replica.Tell(view, Self);

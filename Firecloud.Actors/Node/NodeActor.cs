@@ -214,7 +214,7 @@ internal sealed class NodeActor : UntypedActor
             case AdminRequest { Command: AdminCommand.ForceRecovery }:
                 _node.Peers[_node.Self].Replica.Forward(message);
                 break;
-            case AdminRequest or AnnounceShutdown or RedisAddresses:
+            case AdminRequest or AnnounceShutdown or RedisListeners:
                 _membership.Forward(message);
                 break;
             case IssuedCommand:

@@ -61,8 +61,8 @@ internal sealed class NodeDrain(ActorSystem system, IActorRef supervisor, IActor
         await Task.Delay(noticePeriod, deadline).ConfigureAwait(false);
     }
 
-    // Returns the time in which the most distant member or client reacts to a message from this node.
-    private async Task<TimeSpan> GetNoticePeriodAsync()
+    /// <summary>Returns the time in which the most distant member or client reacts to a message from this node.</summary>
+    public async Task<TimeSpan> GetNoticePeriodAsync()
     {
         var transport = await UdpTransport.GetStatisticsAsync(system).ConfigureAwait(false);
         var roundTripMicros = transport?.Peers.Select(peer => peer.RoundTripMicros).DefaultIfEmpty().Max() ?? 0;

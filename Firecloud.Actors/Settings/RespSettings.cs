@@ -19,6 +19,7 @@ internal sealed class RespSettings
         SentinelServiceName = reader.ReadString("resp.sentinel.service-name");
         if (SentinelServiceName.Length == 0 || SentinelServiceName.Any(char.IsWhiteSpace))
             throw reader.InvalidSetting("resp.sentinel.service-name", SentinelServiceName, "must be a name without spaces.");
+        SentinelRequiresLogin = reader.ReadBoolean("resp.sentinel.require-login");
         OutageGraceMs = reader.ReadMilliseconds("advanced.resp.outage-grace", 0, 86_400_000);
         MaxClients = reader.ReadInt("resp.max-clients", 1, 1_000_000);
         MaxUnauthenticatedConnections = reader.ReadInt("advanced.resp.max-unauthenticated-connections", 1, 100_000);
@@ -53,6 +54,9 @@ internal sealed class RespSettings
 
     /// <summary>Gets the name under which Sentinel clients look up the cluster.</summary>
     public string SentinelServiceName { get; }
+
+    /// <summary>Gets a value indicating whether the Sentinel listener requires the same login as the RESP listener.</summary>
+    public bool SentinelRequiresLogin { get; }
 
     /// <summary>Gets the time for which a node that cannot serve keeps its clients, in milliseconds.</summary>
     public int OutageGraceMs { get; }

@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Measures the outage of each Redis library when its node fails. See docs/guides/redis-clients.md.</summary>
+/// <summary>Measures the outage of each Redis library with the settings of docs/guides/redis-clients.md.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class ClientFailoverTests(ITestOutputHelper output)
 {
@@ -37,45 +37,6 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
         await MeasureAsync(probes, () => InjectAsync(fault, network, cluster.Node(0)));
     }
 
-    [ConditionalTheory(Needs.NetworkNamespaces, Needs.Redis, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
-    [InlineData("kill"), InlineData("partition"), InlineData("blackout")]
-    public async Task Every_library_recovers_when_a_Redis_master_with_Sentinel_fails(string fault)
-    {
-        const int Servers = 3;
-        await using var network = await LabNetwork.CreateAsync(Servers);
-        using var directory = new WorkDirectory();
-        var master = $"{network.Address(0)} 6379";
-        var monitor = $"sentinel monitor firecloud {master} 2\nsentinel down-after-milliseconds firecloud 5000";
-        ServerProcess[] processes =
-        [
-            .. Enumerable.Range(0, Servers).Select(node => Start(node, "server", node == 0 ? "" : $"replicaof {master}")),
-            .. Enumerable.Range(0, Servers).Select(node => Start(node, "sentinel", monitor, "--sentinel")),
-        ];
-        try
-        {
-            await Processes.Poll.UntilAsync(
-                () => processes[Servers..].All(each => each.Log.Split("+slave slave").Length >= Servers),
-                "The Sentinels did not find the replicas."
-            );
-            await using var probes = new FailoverProbes();
-            // The Celery worker exits with a TypeError while the Sentinels still name a master that does not respond.
-            await probes.StartAsync("sentinel", GetAddresses(network, Servers, 26379), includesCelery: fault != "blackout");
-            await MeasureAsync(probes, () => InjectAsync(fault, network, processes[0]));
-        }
-        finally
-        {
-            await Task.WhenAll(processes.Select(process => process.KillAsync()));
-        }
-
-        ServerProcess Start(int node, string role, string settings, params string[] arguments)
-        {
-            var data = directory.CreateSubdirectory($"{role}-{node}");
-            var file = Path.Combine(data, "redis.conf");
-            File.WriteAllText(file, $"protected-mode no\ndir {data}\n{settings}\n");
-            return ServerProcess.Start(network.Slot.InNamespace(node, "redis-server", [file, .. arguments]));
-        }
-    }
-
     private static string[] GetAddresses(LabNetwork network, int nodes, int port) =>
         [.. Enumerable.Range(0, nodes).Select(node => $"{network.Address(node)}:{port}")];
 
@@ -90,7 +51,8 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
         return ServerProcess.Start(Command.Program("haproxy", "-db", "-f", file));
     }
 
-    private static Task InjectAsync(string fault, LabNetwork network, ServerProcess master) =>
+    /// <summary>Applies "kill", "partition" or "blackout" to the first node.</summary>
+    internal static Task InjectAsync(string fault, LabNetwork network, ServerProcess master) =>
         fault switch
         {
             "kill" => master.KillAsync(),

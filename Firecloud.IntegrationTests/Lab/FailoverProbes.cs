@@ -46,12 +46,10 @@ public sealed class FailoverProbes : IAsyncDisposable
     /// <summary>Starts all libraries.</summary>
     /// <param name="route">Either "sentinel" or "proxy".</param>
     /// <param name="addresses">The addresses of the Sentinels or of the proxy.</param>
-    /// <param name="includesCelery">False to start all libraries except Celery.</param>
-    internal async Task StartAsync(string route, string[] addresses, bool includesCelery = true)
+    internal async Task StartAsync(string route, string[] addresses)
     {
         Start(Prerequisites.SystemPython, "failover.py", "redis-py");
-        if (includesCelery)
-            Start(Prerequisites.SystemPython, "failover.py", "celery", "celery-worker");
+        Start(Prerequisites.SystemPython, "failover.py", "celery", "celery-worker");
         Start("node", "failover.mjs", "ioredis");
         Start("node", "failover.mjs", "node-redis");
         Start("ruby", "failover.rb", "sidekiq", "sidekiq-worker");

@@ -89,13 +89,16 @@ internal sealed record HeartbeatResponse(
 
     public MemberDelays Delays { get; init; }
 
-    public RedisAddresses RedisAddresses { get; init; } = RedisAddresses.None;
+    public RedisListeners RedisListeners { get; init; } = RedisListeners.None;
 }
 
 /// <summary>The addresses that a member advertises to Redis clients, as host:port. An empty string means no listener.</summary>
 /// <param name="Server">The address of the Redis protocol listener.</param>
 /// <param name="Sentinel">The address of the Sentinel listener.</param>
-internal sealed record RedisAddresses(string Server, string Sentinel)
+internal sealed record RedisListeners(string Server, string Sentinel)
 {
-    public static readonly RedisAddresses None = new("", "");
+    public static readonly RedisListeners None = new("", "");
+
+    /// <summary>Gets a value indicating whether the member has claimed the role of the primary, which Sentinel names.</summary>
+    public bool IsPrimary { get; init; }
 }

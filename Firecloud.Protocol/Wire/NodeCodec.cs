@@ -19,6 +19,7 @@ internal static class NodeCodec
     private const byte CanVote = 1;
     private const byte IsDiskFull = 2;
     private const byte ReplacesLostStore = 4;
+    private const byte IsPrimary = 8;
     private const byte IsDone = 1;
     private const byte IsUnknown = 2;
     private const byte HasRecord = 4;
@@ -63,6 +64,7 @@ internal static class NodeCodec
                 (response.CanVote ? CanVote : 0)
                 | (response.IsDiskFull ? IsDiskFull : 0)
                 | (response.ReplacesLostStore ? ReplacesLostStore : 0)
+                | (response.RedisListeners.IsPrimary ? IsPrimary : 0)
             )
         );
         writer.WriteInt32(response.InitialStoreIds.Count);
@@ -77,8 +79,8 @@ internal static class NodeCodec
         writer.WriteInt32(response.Delays.DiskMs);
         writer.WriteInt32(response.Delays.PauseMs);
         writer.WriteInt32(response.Delays.RoundTripMs);
-        writer.WriteString(response.RedisAddresses.Server);
-        writer.WriteString(response.RedisAddresses.Sentinel);
+        writer.WriteString(response.RedisListeners.Server);
+        writer.WriteString(response.RedisListeners.Sentinel);
     }
 
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
@@ -88,7 +90,7 @@ internal static class NodeCodec
         var requesterStoreId = reader.ReadFixed64();
         var fingerprint = reader.ReadFixed64();
         var clusterId = reader.ReadFixed64();
-        var flags = reader.ReadFlags(CanVote | IsDiskFull | ReplacesLostStore);
+        var flags = reader.ReadFlags(CanVote | IsDiskFull | ReplacesLostStore | IsPrimary);
         var initialStoreIds = new ulong[reader.ReadCount(8)];
         for (var i = 0; i < initialStoreIds.Length; i++)
             initialStoreIds[i] = reader.ReadFixed64();
@@ -111,7 +113,10 @@ internal static class NodeCodec
             WallMs = reader.ReadSigned(),
             Problem = (HealthProblem)(reader.ReadEnum((byte)HealthProblem.Shutdown + 1) - 1),
             Delays = new MemberDelays(reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32()),
-            RedisAddresses = new RedisAddresses(reader.ReadString(), reader.ReadString()),
+            RedisListeners = new RedisListeners(reader.ReadString(), reader.ReadString())
+            {
+                IsPrimary = (flags & IsPrimary) != 0,
+            },
         };
     }
 

@@ -1,37 +1,44 @@
-using System.Buffers.Binary;
 using System.Net.Sockets;
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Server.Listeners;
 
-/// <summary>Reads TCP statistics and configures TCP keep-alive for client sockets.</summary>
+/// <summary>Reads TCP statistics and sets TCP options for client sockets.</summary>
 internal static class TcpProgress
 {
-    // Constants for reading the Linux TCP_INFO socket option (see tcp(7) and linux/tcp.h). The offset of tcpi_bytes_acked is
+    // Constants for reading the Linux TCP_INFO socket option (see tcp(7) and linux/tcp.h). The offsets of the fields are
     // stable, because new fields are only appended to struct tcp_info.
     private const int TcpProtocolLevel = 6;
+    private const int TcpCorkOption = 3;
     private const int TcpInfoOption = 11;
     private const int TcpUserTimeoutOption = 18;
+    private const int UnackedOffset = 24;
     private const int BytesAckedOffset = 120;
+    private const int NotSentBytesOffset = 144;
 
     /// <summary>
     /// Returns the number of bytes that the peer has acknowledged on this connection, or 0 if the count is unavailable. Only
     /// Linux provides the count.
     /// </summary>
-    public static long GetAcknowledgedBytes(Socket? socket)
+    public static long GetAcknowledgedBytes(Socket? socket) => ReadInfo<long>(socket, BytesAckedOffset);
+
+    /// <summary>Returns true if the kernel holds output that the peer has not acknowledged. Only Linux reports this.</summary>
+    public static bool HasUnacknowledgedOutput(Socket? socket) =>
+        ReadInfo<uint>(socket, NotSentBytesOffset) > 0 || ReadInfo<uint>(socket, UnackedOffset) > 0;
+
+    /// <summary>Makes Linux hold back partial segments, or send them. This method has no effect on other systems.</summary>
+    public static void SetCork(Socket? socket, bool isCorked)
     {
-        if (socket is null || !Platform.UsesLinuxApis)
-            return 0;
-        Span<byte> info = stackalloc byte[BytesAckedOffset + sizeof(long)];
         try
         {
-            return socket.GetRawSocketOption(TcpProtocolLevel, TcpInfoOption, info) == info.Length
-                ? BinaryPrimitives.ReadInt64LittleEndian(info[BytesAckedOffset..])
-                : 0;
+            if (Platform.UsesLinuxApis)
+                socket?.SetRawSocketOption(TcpProtocolLevel, TcpCorkOption, BitConverter.GetBytes(isCorked ? 1 : 0));
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            return 0; // The connection has closed.
+            // The connection has closed.
         }
     }
 
@@ -57,6 +64,25 @@ internal static class TcpProgress
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
             // The connection has closed, or the platform does not support the option. The idle-timeout setting still applies.
+        }
+    }
+
+    // Returns a field of struct tcp_info, or 0 if it is unavailable.
+    private static T ReadInfo<T>(Socket? socket, int offset)
+        where T : struct
+    {
+        if (socket is null || !Platform.UsesLinuxApis)
+            return default;
+        Span<byte> info = stackalloc byte[offset + Unsafe.SizeOf<T>()];
+        try
+        {
+            return socket.GetRawSocketOption(TcpProtocolLevel, TcpInfoOption, info) == info.Length
+                ? MemoryMarshal.Read<T>(info[offset..])
+                : default;
+        }
+        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        {
+            return default; // The connection has closed.
         }
     }
 }

@@ -23,7 +23,7 @@ internal static class HealthEndpoints
     public const string ReadinessPath = "/readyz";
 
     /// <summary>
-    /// The path of the probe that succeeds only at the preferred owner. Other nodes respond with 404 if they may keep their
+    /// The path of the probe that succeeds only at the primary. Other nodes respond with 404 if they may keep their
     /// clients, and with 503 if they cannot serve.
     /// </summary>
     public const string OwnerPath = "/ownerz";
@@ -65,9 +65,9 @@ internal static class HealthEndpoints
     {
         if (node.LastingOutage is { } outage)
             return WriteAsync(context, StatusCodes.Status503ServiceUnavailable, outage);
-        return node.Service.IsPreferredOwner
+        return node.Service.IsTarget
             ? WriteAsync(context, StatusCodes.Status200OK, "ok")
-            : WriteAsync(context, StatusCodes.Status404NotFound, "The node is not the preferred owner.");
+            : WriteAsync(context, StatusCodes.Status404NotFound, "The node is not the primary.");
     }
 
     // The node remains ready while another cell (replica group) is down. Otherwise, one failed cell would make a load balancer

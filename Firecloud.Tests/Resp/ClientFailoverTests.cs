@@ -1,5 +1,6 @@
 using System.Net;
 using Akka.Actor;
+using Firecloud.Protocol.Messages;
 using Firecloud.Server;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
@@ -43,6 +44,8 @@ public sealed class ClientFailoverTests
         await using (var admin = await cluster.ConnectAsync(0))
             Assert.Contains("loading:1", await admin.ExecuteAsync("INFO", "persistence"), StringComparison.Ordinal);
         Assert.Equal("nil", await cluster.AskSentinelAsync(0));
+        await using (var monitor = await cluster.ConnectToSentinelAsync(0))
+            Assert.Matches("^-NOQUORUM ", await monitor.ExecuteAsync("SENTINEL", "CKQUORUM", "firecloud"));
         Assert.Equal(HttpStatusCode.ServiceUnavailable, await cluster.ProbeAsync(0));
 
         await cluster.Nodes.PartitionAsync([0], [1, 2, 3], heal: true);
@@ -52,7 +55,7 @@ public sealed class ClientFailoverTests
     }
 
     [Fact]
-    public async Task Sentinel_names_the_preferred_owner_and_announces_its_successor()
+    public async Task Sentinel_names_the_primary_and_announces_its_successor()
     {
         var user = $"app {ScriptServerFixture.Hash} write app:";
         await using var cluster = await Cluster.StartAsync($"firecloud.security.users = [\"{user}\"]");
@@ -67,6 +70,12 @@ public sealed class ClientFailoverTests
         Assert.Equal($"[\"127.0.0.1\", \"{port}\"]", await sentinel.ExecuteAsync(Cluster.Lookup));
         Assert.Contains($"\"port\", \"{port}\"", await sentinel.ExecuteAsync("SENTINEL", "MASTERS"), StringComparison.Ordinal);
         Assert.Equal(4, (await sentinel.ExecuteAsync("SENTINEL", "SENTINELS", "firecloud")).Split("\"ip\"").Length);
+        Assert.Equal(4, (await sentinel.ExecuteAsync("SENTINEL", "REPLICAS", "firecloud")).Split("\"slave\"").Length);
+        Assert.Matches("^\\+OK 4 usable", await sentinel.ExecuteAsync("SENTINEL", "CKQUORUM", "firecloud"));
+        Assert.Matches(
+            $"status=ok,address=127.0.0.1:{port},slaves=3,sentinels=4",
+            await sentinel.ExecuteAsync("INFO", "sentinel")
+        );
         Assert.StartsWith(
             "-ERR No such master",
             await sentinel.ExecuteAsync("SENTINEL", "MASTER", "x"),
@@ -83,6 +92,128 @@ public sealed class ClientFailoverTests
     }
 
     [Fact]
+    public async Task Sentinel_without_a_login_reveals_addresses_but_no_keys()
+    {
+        var users = $"firecloud.security.users = [\"app {ScriptServerFixture.Hash} write\"]";
+        await using var cluster = await Cluster.StartAsync($"{users}\nfirecloud.resp.sentinel.require-login = off", [1]);
+        await using RespTestClient sentinel = await cluster.ConnectToSentinelAsync(0),
+            client = await cluster.ConnectAsync(0);
+        await sentinel.ExecuteAsync("HELLO", "3");
+
+        Assert.Matches("127.0.0.1", await sentinel.ExecuteAsync(Cluster.Lookup));
+        Assert.Matches("^-ERR A Sentinel has no keys", await sentinel.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"));
+        Assert.Matches("^-NOPERM", await sentinel.ExecuteAsync("CLIENT", "LIST"));
+        Assert.Equal("+OK", await sentinel.ExecuteAsync("AUTH", "app", ScriptServerFixture.Password));
+        Assert.Matches("^-NOAUTH", await client.ExecuteAsync("GET", "key"));
+    }
+
+    [Fact]
+    public async Task Stop_delivers_the_response_of_every_executed_pop_to_a_client_that_keeps_sending()
+    {
+        const int Jobs = 100;
+        await using var cluster = await Cluster.StartAsync(votes: [1]);
+        await using var client = await cluster.ConnectAsync(0);
+        client.Socket.ReceiveBufferSize = 64 << 10; // Most responses must still be in the server's send buffer.
+        await client.ExecuteAsync(["RPUSH", "jobs", .. Enumerable.Repeat(new string('j', 5000), Jobs)]);
+        await client.SendAsync([.. Enumerable.Repeat("LPOP jobs\r\n"u8.ToArray(), Jobs).SelectMany(command => command)]);
+        await UntilAsync(() => client.Socket.Available > 0);
+
+        var stop = cluster.Servers[0].DisposeAsync();
+        await using (var late = await cluster.ConnectAsync(0))
+            Assert.Null(await late.ReadAsync());
+        var delivered = 0;
+        while (await client.ReadAsync() is { } response)
+        {
+            delivered += response.StartsWith("\"j", StringComparison.Ordinal) ? 1 : 0;
+            await client.SendAsync("LPOP jobs\r\n"u8.ToArray());
+        }
+        await stop;
+
+        Assert.Equal(Jobs, delivered);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Stop_changes_the_reported_roles_only_for_StackExchange_clients_that_use_Sentinel()
+    {
+        await using var cluster = await Cluster.StartAsync();
+        await using RespTestClient sentinel = await cluster.ConnectToSentinelAsync(0),
+            otherSentinel = await cluster.ConnectToSentinelAsync(2),
+            subscriber = await cluster.ConnectAsync(0);
+        await subscriber.ExecuteAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
+        RespTestClient[] clients =
+        [
+            await ConnectAsync(0, "SE.Redis", "GET", "key"),
+            await ConnectAsync(2, "SE.Redis", "PING"),
+            await ConnectAsync(2, "SE.Redis", "GET", "key"),
+            await ConnectAsync(3, "SE.Redis", "PING"),
+            await ConnectAsync(0, "SE.Redis", "GET", "__Booksleeve_TieBreak"),
+            await ConnectAsync(0, "ioredis", "PING"),
+        ];
+
+        var stop = cluster.StopAsync(0);
+        Assert.Matches("message.*MasterChanged", await subscriber.ReadAsync());
+        Assert.Equal([1], await FindReplicasAsync());
+        Assert.Equal([0], await FindReplicasAsync());
+        foreach (var client in clients.Append(subscriber))
+            client.Socket.Close();
+        await stop;
+
+        async Task<RespTestClient> ConnectAsync(int node, string library, params string[] command)
+        {
+            var client = await cluster.ConnectAsync(node);
+            await client.PipelineAsync(["CLIENT", "SETINFO", "LIB-NAME", library], ["INFO", "replication"], command);
+            return client;
+        }
+
+        async Task<IEnumerable<int>> FindReplicasAsync()
+        {
+            var responses = await Task.WhenAll(clients.Select(client => client.ExecuteAsync("INFO", "replication")));
+            return Enumerable.Range(0, clients.Length).Where(i => responses[i].Contains("role:slave", StringComparison.Ordinal));
+        }
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Switchover_repeats_no_write_of_clients_that_reconnect_and_resend_at_the_announcement()
+    {
+        await using var cluster = await Cluster.StartAsync();
+        await using var subscriber = await cluster.ConnectToSentinelAsync(3);
+        await subscriber.ExecuteAsync("SUBSCRIBE", "+switch-master");
+        var counters = new int[8];
+
+        await SwitchAsync(0, 1, () => cluster.StopAsync(0));
+        await SwitchAsync(1, 0, () => cluster.RestartAsync(0));
+        var move = new MemberRequest(MembershipCommand.MoveMaster, cluster.Nodes.GetEndpoint(2), "");
+        await SwitchAsync(0, 2, () => cluster.Nodes.ChangeMembersAsync(1, move));
+
+        async Task SwitchAsync(int from, int to, Func<Task> cause)
+        {
+            var announcement = subscriber.ReadAsync();
+            var target = counters.Max() + 5;
+            var clients = Task.WhenAll(counters.Select((_, index) => IncrementUntilAsync(announcement, from, index)));
+            await UntilAsync(() => counters.Min() > target || clients.IsCompleted);
+            await cause();
+            await clients;
+            await UntilAsync(() => cluster.Servers[from].Resp!.ClientCount == 0);
+            Assert.Matches($" {cluster.Servers[to].RespEndPoint!.Port}\"]$", await announcement);
+            await using var reader = await cluster.ConnectAsync(to);
+            foreach (var (index, value) in counters.Index())
+                Assert.Equal($"\"{value}\"", await reader.ExecuteAsync("GET", $"counter{index}"));
+        }
+
+        async Task IncrementUntilAsync(Task announcement, int node, int index)
+        {
+            await using var client = await cluster.ConnectAsync(node);
+            while (true)
+            {
+                var response = client.ExecuteAsync("INCR", $"counter{index}");
+                if (await Task.WhenAny(response, announcement) != response)
+                    return;
+                Assert.Equal($":{++counters[index]}", await response);
+            }
+        }
+    }
+
+    [Fact]
     public async Task Sentinel_reports_the_advertised_address()
     {
         await using var cluster = await Cluster.StartAsync("firecloud.resp.advertise = \"[2001:db8::1]:6379\"", [1]);
@@ -92,7 +223,8 @@ public sealed class ClientFailoverTests
     [Fact]
     public async Task Planned_stop_of_the_owner_fails_no_command_and_loses_no_response()
     {
-        await using var cluster = await Cluster.StartAsync();
+        // With Sentinel, the node would first wait several seconds for these clients to leave.
+        await using var cluster = await Cluster.StartAsync("firecloud.resp.sentinel.listen = \"\"");
         await using var worker = await cluster.ConnectAsync(0);
         await worker.SendAsync("BRPOP jobs 0\r\n"u8.ToArray());
         var acknowledged = 0;
@@ -100,8 +232,7 @@ public sealed class ClientFailoverTests
         Task[] clients = [.. Enumerable.Range(0, 16).Select(client => IncrementAsync(client % 4))];
         await UntilAsync(() => acknowledged > 200);
 
-        await CoordinatedShutdown.Get(cluster.Nodes.System(0)).Run(CoordinatedShutdown.ClrExitReason.Instance);
-        await cluster.Nodes.CrashAsync(0);
+        await cluster.StopAsync(0);
         var whenStopped = acknowledged;
         await UntilAsync(() => acknowledged > whenStopped + 200 || Array.Exists(clients, client => client.IsFaulted));
         await stop.CancelAsync();
@@ -143,13 +274,25 @@ public sealed class ClientFailoverTests
             return cluster;
         }
 
+        public async Task StopAsync(int node)
+        {
+            await CoordinatedShutdown.Get(nodes.System(node)).Run(CoordinatedShutdown.ClrExitReason.Instance);
+            await nodes.CrashAsync(node);
+        }
+
+        public async Task RestartAsync(int node)
+        {
+            var started = nodes.StartNode(node);
+            servers[node] = await FirecloudServers.StartAsync(started.System, started);
+        }
+
         public Task UntilOwnerIsAsync(int owner) =>
             UntilAsync(() =>
                 nodes.RunningNodes.All(node =>
-                    nodes.Node(node).Service is { OwnerAddress: not null } service
-                    && service.IsPreferredOwner == (node == owner)
-                    && service.OwnerAddress == nodes.Node(owner).Service.OwnerAddress
-                    && service.OtherSentinels.Count == nodes.Count - 1
+                    nodes.Node(node).Service is { PrimaryAddress: not null } service
+                    && service.IsTarget == (node == owner)
+                    && service.PrimaryAddress == nodes.Node(owner).Service.TargetAddress
+                    && service.ReplicaAddresses.Count == nodes.Count - 1
                 )
             );
 

@@ -240,7 +240,7 @@ internal static class GoldenMessages
                 WallMs = 4,
                 Problem = HealthProblem.SlowDisk,
                 Delays = new MemberDelays(5, 6, 7),
-                RedisAddresses = new RedisAddresses("a:1", "a:2"),
+                RedisListeners = new RedisListeners("a:1", "a:2"),
             },
             "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 "
                 + "06 00 AC02 02 09 06 08 04 05 06 07 03613A31 03613A32"

@@ -49,7 +49,7 @@ internal sealed class RandomMessages(Random random)
                 WallMs = random.NextInt64(),
                 Problem = (HealthProblem)random.Next((int)HealthProblem.Shutdown + 1),
                 Delays = new MemberDelays(random.Next(), random.Next(), random.Next()),
-                RedisAddresses = new RedisAddresses($"node-{Member()}:7379", ""),
+                RedisListeners = new RedisListeners($"node-{Member()}:7379", "") { IsPrimary = random.Next(2) == 0 },
             },
             MessageKind.CleanupRequest => new CleanupRequest(),
             MessageKind.StatusRequest => new StatusRequest(),

@@ -3,6 +3,7 @@
 using System.Globalization;
 using System.IO.Hashing;
 using System.Text;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Resp.Commands.Node;
 using Firecloud.Server.Resp.Execution;
@@ -11,7 +12,7 @@ using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>The commands of the Sentinel listener, through which Redis clients find the preferred owner.</summary>
+/// <summary>The commands of the Sentinel listener, through which Redis clients find the primary.</summary>
 internal static class SentinelCommands
 {
     private const string Group = "sentinel";
@@ -34,18 +35,17 @@ internal static class SentinelCommands
         .. CommandTable.Supported.Where(spec => SharedNames.Contains(spec.Name)),
         new("SENTINEL", -2, CommandFlags.None)
         {
-            Syntax = "GET-MASTER-ADDR-BY-NAME name | MASTER name | MASTERS | SENTINELS name | REPLICAS name",
+            Syntax = "GET-MASTER-ADDR-BY-NAME name | MASTER name | MASTERS | SENTINELS name | REPLICAS name | CKQUORUM name",
             Group = Group,
-            Subcommands = ["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS", "SENTINELS", "REPLICAS", "SLAVES"],
-            Summary = "Returns the address of the preferred owner, or the addresses of the other Sentinel listeners.",
+            Subcommands = ["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS", "SENTINELS", "REPLICAS", "SLAVES", "CKQUORUM"],
+            Summary = "Returns the address of the primary, or the addresses of the other members.",
             Plan = Sentinel,
         },
         new("INFO", -1, CommandFlags.None)
         {
             Group = Group,
-            Summary = "Identifies the listener as a Sentinel.",
-            Plan = _ =>
-                writer => writer.Verbatim($"# Server\r\nredis_version:{ServerCommands.RedisVersion}\r\nredis_mode:sentinel\r\n"),
+            Summary = "Identifies the listener as a Sentinel, and summarizes the state of the service.",
+            Plan = Info,
         },
         new("ROLE", 1, CommandFlags.None)
         {
@@ -58,11 +58,40 @@ internal static class SentinelCommands
     /// <inheritdoc cref="CommandTable.Find"/>
     public static CommandSpec? Find(byte[] name) => Array.Find(All, spec => CommandCall.Is(name, spec.Name));
 
-    /// <summary>Creates the message that announces a new preferred owner. The addresses have the form host:port.</summary>
-    public static ChannelMessage CreateSwitchMessage(string serviceName, string previous, string next)
+    /// <summary>Creates the messages that announce a new primary. The addresses have the form host:port.</summary>
+    /// <remarks>Redis sends the same two messages, and node-redis reacts only to the second.</remarks>
+    public static ChannelMessage[] CreateSwitchMessages(string serviceName, string previous, string next) =>
+        [
+            CreateMessage("+switch-master"u8, [serviceName, .. Split(previous), .. Split(next)]),
+            CreateMessage("+slave"u8, ["slave", previous, .. Split(previous), "@", serviceName, .. Split(next)]),
+        ];
+
+    private static ChannelMessage CreateMessage(ReadOnlySpan<byte> channel, string[] words) =>
+        new(channel.ToArray(), Encoding.UTF8.GetBytes(string.Join(' ', words)));
+
+    private static ResponseWriter Info(CommandCall call)
     {
-        string[] words = [serviceName, .. Split(previous), .. Split(next)];
-        return new ChannelMessage("+switch-master"u8.ToArray(), Encoding.UTF8.GetBytes(string.Join(' ', words)));
+        var service = call.Server.Node.Service;
+        var status = service.TargetAddress is null ? "odown" : "ok";
+        var sections = new List<string>();
+        if (Includes("SERVER"))
+            sections.Add($"# Server\r\nredis_version:{ServerCommands.RedisVersion}\r\nredis_mode:sentinel\r\n");
+        if (Includes("SENTINEL"))
+        {
+            sections.Add(
+                "# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n"
+                    + "sentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\n"
+                    + $"master0:name={call.Server.Settings.SentinelServiceName},status={status},address={service.TargetAddress},"
+                    + $"slaves={service.ReplicaAddresses.Count},sentinels={service.OtherSentinels.Count + 1}\r\n"
+            );
+        }
+        return writer => writer.Verbatim(string.Join("\r\n", sections));
+
+        bool Includes(string section) =>
+            call.Count == 1
+            || Enumerable
+                .Range(1, call.Count - 1)
+                .Any(i => call.Is(i, section) || call.Is(i, "ALL") || call.Is(i, "DEFAULT") || call.Is(i, "EVERYTHING"));
     }
 
     private static ResponseWriter Sentinel(CommandCall call)
@@ -77,9 +106,11 @@ internal static class SentinelCommands
                 ? writer => writer.NullArray()
                 : Fail($"ERR No such master with that name. The name is '{name}' (firecloud.resp.sentinel.service-name).");
         }
-        // Both responses make the client ask the next node.
         var service = call.Server.Node.Service;
-        if (service.OwnerAddress is not { } owner)
+        if (subcommand == "CKQUORUM")
+            return CheckQuorum(service);
+        // Both responses make the client ask the next node.
+        if (service.TargetAddress is not { } primary)
         {
             call.Client.Close();
             return subcommand == "GET-MASTER-ADDR-BY-NAME"
@@ -88,11 +119,11 @@ internal static class SentinelCommands
         }
         string[] master =
         [
-            .. Describe(name, owner, "master"),
+            .. Describe(name, primary, "master"),
             "role-reported",
             "master",
             "num-slaves",
-            "0",
+            service.ReplicaAddresses.Count.ToString(CultureInfo.InvariantCulture),
             "num-other-sentinels",
             service.OtherSentinels.Count.ToString(CultureInfo.InvariantCulture),
             "quorum",
@@ -101,12 +132,35 @@ internal static class SentinelCommands
         var sentinels = service.OtherSentinels.Select(address => Describe(GetRunId(address), address, "sentinel"));
         return subcommand switch
         {
-            "GET-MASTER-ADDR-BY-NAME" => writer => WriteAddress(writer, owner),
+            "GET-MASTER-ADDR-BY-NAME" => writer => WriteAddress(writer, primary),
             "MASTER" => writer => WriteMap(writer, master),
             "MASTERS" => writer => WriteMaps(writer, [master]),
             "SENTINELS" => writer => WriteMaps(writer, [.. sentinels]),
-            _ => writer => writer.Array(0),
+            _ => writer => WriteMaps(writer, [.. service.ReplicaAddresses.Select(address => DescribeReplica(address, primary))]),
         };
+    }
+
+    private static ResponseWriter CheckQuorum(ServiceView service)
+    {
+        if (service.Outage is { } outage)
+            return Fail($"NOQUORUM {outage}");
+        var usable = service.ReplicaAddresses.Count + 1;
+        return writer => writer.Simple($"OK {usable} usable Sentinels. Quorum and failover authorization can be reached");
+    }
+
+    private static string[] DescribeReplica(string address, string primary)
+    {
+        var parts = Split(primary);
+        return
+        [
+            .. Describe(address, address, "slave"),
+            "master-link-status",
+            "ok",
+            "master-host",
+            parts[0],
+            "master-port",
+            parts[1],
+        ];
     }
 
     // Returns alternating field names and values.

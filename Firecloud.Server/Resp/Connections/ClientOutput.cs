@@ -74,14 +74,8 @@ internal sealed class ClientOutput(
     private async Task<FlushResult> ReadAheadIfStalledAsync(Task<FlushResult> flush)
     {
         await ((Task)flush).WaitAsync(ReadAheadDelay).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return await input.ReadAheadDuringAsync(flush, TryBufferInput, stopped: null);
+        return await reader.ReadAheadDuringAsync(flush);
     }
-
-    // No memory is reserved for read-ahead input, so buffer it only while the server is far below its memory limit.
-    private bool TryBufferInput(long bytes) =>
-        reader.Charge(bytes)
-        && bytes < connection.Server.Settings.MaxQueryBytes
-        && connection.Server.Budget.Memory.Bytes < connection.Server.Settings.MemoryBytes / 4;
 
     private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {

@@ -30,6 +30,9 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     /// <summary>True if the client has sent an HTTP request. The commands that arrived with it were discarded.</summary>
     public bool IsHttp { get; private set; }
 
+    /// <summary>True if more input had arrived behind the commands that were parsed last.</summary>
+    public bool IsInPipeline => _unparsedBytes > 0 || _parser.IsInCommand;
+
     /// <summary>Waits until more input may be read. A large command is discarded if no memory becomes free for it.</summary>
     public async Task AdmitAsync()
     {
@@ -97,6 +100,9 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         await account.PayDebtAsync();
     }
 
+    /// <summary>Awaits a task while buffering as much input as the memory limits allow.</summary>
+    public Task<T> ReadAheadDuringAsync<T>(Task<T> pending) => input.ReadAheadDuringAsync(pending, TryBufferInput, stopped: null);
+
     /// <summary>Frees the parsed commands after they have run.</summary>
     public void Release()
     {
@@ -113,8 +119,12 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         _longPipeline.Release();
     }
 
-    /// <summary>Charges the client for its parsed and unparsed input, and returns false if the client has been evicted.</summary>
-    public bool Charge(long unparsedBytes) => account.SetUsage(ref _chargedBytes, unparsedBytes + _parser.RetainedBytes);
+    // Charges the client for its parsed and unparsed input, and returns false if the client has been evicted.
+    private bool Charge(long unparsedBytes) => account.SetUsage(ref _chargedBytes, unparsedBytes + _parser.RetainedBytes);
+
+    // No memory is reserved for read-ahead input, so buffer it only while the server is far below its memory limit.
+    private bool TryBufferInput(long bytes) =>
+        Charge(bytes) && bytes < server.Settings.MaxQueryBytes && server.Budget.Memory.Bytes < server.Settings.MemoryBytes / 4;
 
     // Returns true if parsing stopped at the command limit.
     private bool Parse(ref ReadOnlySequence<byte> buffer, int maxCommands)

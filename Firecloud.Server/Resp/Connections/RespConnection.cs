@@ -41,6 +41,8 @@ internal sealed class RespConnection : IClientContext
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
     private volatile bool _isDraining;
+    private volatile bool _drainsAfterResponse;
+    private volatile bool _isBusy;
     private long _retainedBytes; // The data that a non-pipelined command holds for its response.
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
@@ -88,6 +90,9 @@ internal sealed class RespConnection : IClientContext
     /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
+    /// <summary>True if a command may take effect or may have an unsent response, or if a pipeline is incomplete.</summary>
+    public bool IsBusy => _isBusy;
+
     public bool HasInputEnded => _input.HasEnded || _context.ConnectionClosed.IsCancellationRequested;
 
     public bool IsDraining => _isDraining;
@@ -100,6 +105,11 @@ internal sealed class RespConnection : IClientContext
         _isDraining = true;
         Wake();
     }
+
+    /// <summary>
+    /// Closes the connection with the next response that completes a pipeline or a transaction. This method is thread-safe.
+    /// </summary>
+    public void DrainAfterNextResponse() => _drainsAfterResponse = true;
 
     public void Wake() => ThreadPool.UnsafeQueueUserWorkItem(static input => input.Wake(), _input, preferLocal: false);
 
@@ -118,7 +128,11 @@ internal sealed class RespConnection : IClientContext
                     await Task.Yield();
                 if (!await _output.FlushAsync())
                     throw new OperationCanceledException();
+                _isBusy = false;
                 await _reader.ReadAheadAsync(); // A disconnect can be detected only by reading all input before it.
+                _isBusy = true;
+                if (_server.Switchover.Pause is { } pause)
+                    await WaitForEndOfPauseAsync(pause);
             }
         }
         finally
@@ -232,6 +246,15 @@ internal sealed class RespConnection : IClientContext
             IsWaiting = true;
             var read = await _input.ReadAsync();
             IsWaiting = false;
+            _isBusy = true;
+            if (GetPause() is { } pause && !read.Buffer.IsEmpty)
+            {
+                _input.Advance(read.Buffer, read.Buffer, hasMore: true, isUnauthenticated: false);
+                await WaitForEndOfPauseAsync(pause);
+                // A client that has left resends these commands to the new primary, so they must not run here.
+                _closing = HasInputEnded;
+                continue;
+            }
             Session.LastActivityMs = Server.Time.MonotonicMs();
             var isUnauthenticated = Session.User is null;
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
@@ -257,6 +280,8 @@ internal sealed class RespConnection : IClientContext
             {
                 evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
+            if (_drainsAfterResponse && HasCompletedExchange())
+                _isDraining = true;
             EndBatch();
             var error = evictionError
                 ?? _reader.Error
@@ -280,12 +305,36 @@ internal sealed class RespConnection : IClientContext
             // I/O.
             if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
                 await Task.Yield();
-            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore) || IsDraining)
+            if (IsDraining)
+            {
+                await LingeringClose.RunAsync(_context, _output);
                 break;
+            }
+            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
+                break;
+            _isBusy = _reader.IsInPipeline;
             Account.Reservation.Release();
             Session.LastActivityMs = Server.Time.MonotonicMs();
         }
     }
+
+    // Returns the pause for which the next batch must wait, or null.
+    private ClientPause? GetPause()
+    {
+        if (_server.Switchover.Pause is not { } pause || Session.IsSentinel || Session.User is null)
+            return null;
+        return _reader.IsInPipeline && !pause.SplitsPipelines ? null : pause;
+    }
+
+    private async Task WaitForEndOfPauseAsync(ClientPause pause)
+    {
+        _isBusy = false;
+        await _reader.ReadAheadDuringAsync(pause.Ended);
+        _isBusy = true;
+    }
+
+    private bool HasCompletedExchange() =>
+        _reader.Commands.Count > 0 && !_reader.IsInPipeline && Session is { Transaction: null, Watched: null };
 
     // Frees the parsed input. If the server has many clients, also shrinks the collections that grew during a long pipeline.
     private void EndBatch()
@@ -310,6 +359,7 @@ internal sealed class RespConnection : IClientContext
             await CommandAudit.WaitForLogAsync(call);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
+            Session.Role.OnCommand(call);
             var cost = call.GetStepCost();
             await LeaveEventLoop(cost);
             using (await Account.BeginStepAsync(cost))

@@ -45,7 +45,8 @@ internal static class RespHost
                 sockets.UnsafePreferInlineScheduling = true;
                 sockets.WaitForDataBeforeAllocatingBuffer = false;
                 sockets.MaxReadBufferSize = readAheadBytes;
-                sockets.MaxWriteBufferSize = ClientOverhead.WriteBufferBytes;
+                // Without TLS, LingeringClose shuts down the socket after a flush, so a flush must leave no output behind.
+                sockets.MaxWriteBufferSize = usesTls ? ClientOverhead.WriteBufferBytes : 1;
             });
         // Override Kestrel's socket transport, except with TLS, whose handshakes would delay all clients of an event loop.
         if (Epoll.IsSupported && !usesTls)

@@ -1,6 +1,5 @@
 // Kestrel accepts the connections and handles TLS (see RespHost), and a RespConnection serves each of them.
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -37,9 +36,10 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class RespServer : ServerContext, IAsyncDisposable
 {
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan DrainTimeout = TimeSpan.FromSeconds(6); // This exceeds the default request timeout.
-    private static readonly TimeSpan DrainPollInterval = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
+
+    // The commands of the Sentinel listener access no keys, so the access level grants nothing else.
+    private static readonly Principal AnonymousSentinelClient = new("(sentinel)", AccessLevel.Read, []) { IsAnonymous = true };
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
     private readonly CancellationTokenSource _stopping = new();
@@ -49,8 +49,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     private readonly ClientIds _ids = new(TimeProvider.System);
     private readonly ChannelHub _sentinelChannels;
     private long _lastTimeoutCheckMs;
-    private string? _announcedOwner;
-    private volatile bool _isDraining;
 
     private RespServer(
         ActorSystem system,
@@ -80,6 +78,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         // Cap the pool at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
         InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
+        Switchover = new Switchover(this);
         _tls = tls;
         _sentinelChannels = new ChannelHub(Work, node.Counters);
         _web = RespHost.Create(addresses, settings, limits, usesTls: tls is not null, (listen, index) =>
@@ -91,6 +90,10 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     /// <summary>Gets the endpoint of the Sentinel listener, or null if that listener is disabled.</summary>
     public IPEndPoint? SentinelAddress { get; private set; }
+
+    public Switchover Switchover { get; }
+
+    public override IEnumerable<RespConnection> Connections => _clients.Select(pair => pair.Value);
 
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
     public ConnectionLimiter Limiter { get; }
@@ -167,20 +170,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
                 $"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen){sentinel}: {e.Message}",
                 e
             );
-        }
-    }
-
-    /// <summary>Refuses new clients, and waits until each connection has completed its commands and has closed.</summary>
-    public async Task DrainAsync()
-    {
-        _isDraining = true;
-        AnnounceOwner();
-        var startedAt = Stopwatch.GetTimestamp();
-        while (!_clients.IsEmpty && Stopwatch.GetElapsedTime(startedAt) < DrainTimeout)
-        {
-            foreach (var client in _clients.Values)
-                client.Drain();
-            await Task.Delay(DrainPollInterval);
         }
     }
 
@@ -278,13 +267,19 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     /// <summary>Serves a connection until it closes. The connection must already hold a connection slot.</summary>
     public async Task ServeAsync(ConnectionContext context, bool isSentinel = false)
     {
+        // Send no error, because some clients try the next node only after a connection has failed.
+        if (Switchover.IsClosing)
+            return;
         var session = new RespSession(Time)
         {
             IsSentinel = isSentinel,
             Id = _ids.Next(),
             RemoteEndPoint = context.RemoteEndPoint,
             LocalEndPoint = context.LocalEndPoint,
-            Anonymous = GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),
+            Anonymous =
+                isSentinel && !Settings.SentinelRequiresLogin
+                    ? AnonymousSentinelClient
+                    : GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),
         };
         var slot = context.Features.Get<ConnectionSlot>()!;
         var connection = new RespConnection(this, context, slot, session);
@@ -297,8 +292,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             if (Audit.Kind != AuditKind.Off)
                 Audit.LogCommand(user: null, session.RemoteEndPoint, "a connection", [], AuditWriter.WasRefused);
         }
-        else if (_isDraining)
-            refusal = RespErrors.Unavailable("The node is shutting down.");
         else if ((AuthenticateCertificate(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)
@@ -306,7 +299,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             await context.Transport.Output.WriteAsync(Encoding.UTF8.GetBytes($"-{refusal}\r\n"));
             return;
         }
-        _announcedOwner ??= Node.Service.OwnerAddress;
         _clients[session.Id] = connection;
         Counters.CountConnection();
         try
@@ -398,13 +390,14 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             ? ""
             : Settings.AdvertisedSentinelAddress ?? Settings.SentinelListen!.GetReachableAddress(host, SentinelAddress.Port);
         var server = Settings.AdvertisedAddress ?? Settings.Listen!.GetReachableAddress(host, Address.Port);
-        Node.Advertise(new RedisAddresses(server, sentinel));
+        _ = Switchover.RunAsync(new RedisListeners(server, sentinel), Stopping);
+        if (SentinelAddress is not null)
+            _ = new SwitchAnnouncer(this).RunAsync(Stopping);
     }
 
     private void OnTimer()
     {
         CloseTimedOutConnections();
-        AnnounceOwner();
         if (Node.LastingOutage is null)
             return;
         // Redis clients look for another server only when their connection ends. New connections stay open for a moment, so
@@ -412,19 +405,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         var cutoffMs = Time.MonotonicMs() - (long)TimeoutCheckInterval.TotalMilliseconds;
         foreach (var client in _clients.Values.Where(client => client.Session.ConnectedMs < cutoffMs))
             client.Drain();
-    }
-
-    // Tells the subscribed Sentinel clients about a new preferred owner. Polling omits the changes that are quickly reverted.
-    private void AnnounceOwner()
-    {
-        if (SentinelAddress is null || Node.Service.OwnerAddress is not { } owner)
-            return;
-        var previous = Interlocked.Exchange(ref _announcedOwner, owner);
-        if (previous is null || previous == owner)
-            return;
-        var message = SentinelCommands.CreateSwitchMessage(Settings.SentinelServiceName, previous, owner);
-        foreach (var client in _clients.Values.Where(client => client.Session.IsSentinel))
-            client.Notifications.Announce(message);
     }
 
     // The timer is not periodic, because an overdue periodic timer fires twice in quick succession.

@@ -79,6 +79,9 @@ internal sealed class RespSession(TimeProvider time)
     /// </summary>
     public int RepliesToSkip { get; set; }
 
+    /// <inheritdoc cref="ReportedRole"/>
+    public ReportedRole Role { get; } = new();
+
     /// <summary>True while the connection waits in a blocking command.</summary>
     public bool IsBlocked { get; set; }
 
@@ -98,6 +101,10 @@ internal sealed class RespSession(TimeProvider time)
                 + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount} psub={pushes.PatternCount} ssub=0 "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
+
+    /// <summary>Returns true if both connections come from the same IP address.</summary>
+    public bool HasSameHost(RespSession other) =>
+        Equals((RemoteEndPoint as IPEndPoint)?.Address, (other.RemoteEndPoint as IPEndPoint)?.Address);
 
     /// <summary>Aborts the connection if the credential of the current login is revoked.</summary>
     public void AbortOnRevocation(Action<string> abort) =>

@@ -95,6 +95,9 @@ internal abstract class ServerContext
     /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
     public abstract IEnumerable<IClientContext> Clients { get; }
 
+    /// <summary>Gets a live view of the connections of both listeners, in no particular order.</summary>
+    public abstract IEnumerable<IClientContext> Connections { get; }
+
     public abstract int ClientCount { get; }
 
     protected ClientWarnings Warnings { get; }

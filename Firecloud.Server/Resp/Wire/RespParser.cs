@@ -86,6 +86,9 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     /// </summary>
     public string? Rejection { get; private set; }
 
+    /// <summary>True if a part of a command has been parsed.</summary>
+    public bool IsInCommand => _argumentCount > 0;
+
     private bool IsDiscarding => _discardReason is not null;
 
     /// <summary>

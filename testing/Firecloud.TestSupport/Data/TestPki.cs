@@ -68,10 +68,10 @@ internal sealed class TestPki : IDisposable
     }
 
     /// <summary>Issues a server certificate for localhost, 127.0.0.1 and the given name, which may be an IP address.</summary>
-    public TestIdentity IssueServer(string name = "server", DateTimeOffset? notAfter = null)
+    public TestIdentity IssueServer(string name = "server", DateTimeOffset? notAfter = null, params string[] aliases)
     {
         var names = new SubjectAlternativeNameBuilder();
-        foreach (var host in (string[])["localhost", "127.0.0.1", name])
+        foreach (var host in (string[])["localhost", "127.0.0.1", name, .. aliases])
         {
             if (IPAddress.TryParse(host, out var address))
                 names.AddIpAddress(address);

@@ -102,7 +102,7 @@ internal static class PushCommands
         var maxKeyBytes = call.Server.Node.Limits.MaxKeyBytes;
         if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
             return error;
-        if (call.Session.IsSentinel)
+        if (call.Session.IsSentinel || channel.AsSpan().SequenceEqual(ReportedRole.CheckRequest.Channel))
             return null;
         if (GetKeyPrefix(channel, isPattern) is { } prefix)
             return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);

@@ -39,6 +39,8 @@ internal static class TrackingCommands
             return PushCommands.OkOrError(await PushCommands.ApplyAsync(call, [], pushes.DisableTracking));
         if (!call.Is(2, "ON"))
             return Fail(RespErrors.Syntax);
+        if (call.Session.IsSentinel)
+            return Fail("ERR A Sentinel has no keys to track. Connect to the Redis listener (firecloud.resp.listen).");
         if (call.Session.Protocol == 2)
             return Fail("ERR CLIENT TRACKING requires RESP3. Send HELLO 3 first.");
         if (prefixes.Count > 0 && !modes.Contains(TrackingMode.Broadcast))

@@ -106,7 +106,7 @@ internal static class RespInfo
                 ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
-            "replication" => [("role", "master"), ("connected_slaves", 0)],
+            "replication" => [("role", await call.Session.Role.GetAsync(call)), ("connected_slaves", 0)],
             "cpu" => GetCpuFields(),
             // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
             "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],

@@ -1,0 +1,57 @@
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.PubSub;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>Notifies the subscribed clients of a node that they should use another member.</summary>
+/// <param name="server">The local server, which must have a Sentinel listener.</param>
+internal sealed class SwitchAnnouncer(RespServer server)
+{
+    // StackExchange.Redis ignores a request while it waits for a node that is down, which takes up to 5 s for each check.
+    private const int MaxCheckRequests = 60;
+    private static readonly TimeSpan CheckRequestInterval = TimeSpan.FromMilliseconds(250);
+
+    private ServiceView View => server.Node.Service;
+
+    /// <summary>Follows the view until the server stops.</summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        string? announced = null;
+        var wasLeaving = false;
+        while (!stopping.IsCancellationRequested)
+        {
+            var view = View;
+            if (announced is not null && view.PrimaryAddress is { } primary && primary != announced)
+            {
+                foreach (
+                    var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, announced, primary)
+                )
+                    Send(message, toSentinelClients: true);
+            }
+            if (view.IsLeaving && !wasLeaving)
+                _ = RequestRoleChecksAsync(stopping);
+            announced = view.PrimaryAddress ?? announced;
+            wasLeaving = view.IsLeaving;
+            await view.Replaced.WaitAsync(stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private async Task RequestRoleChecksAsync(CancellationToken stopping)
+    {
+        for (var i = 0; i < MaxCheckRequests && View.IsLeaving; i++)
+        {
+            await Task.Delay(CheckRequestInterval, stopping);
+            // During a check, the client spreads its commands over several nodes. A pause would prolong that.
+            if (server.Switchover.Pause is null && server.Connections.Any(client => client.Session.Role.NeedsCheck))
+                Send(ReportedRole.CheckRequest, toSentinelClients: false);
+        }
+    }
+
+    private void Send(ChannelMessage message, bool toSentinelClients)
+    {
+        foreach (var client in server.Connections.Where(client => client.Session.IsSentinel == toSentinelClients))
+            client.Notifications.Announce(message);
+    }
+}

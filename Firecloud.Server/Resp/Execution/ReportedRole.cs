@@ -1,0 +1,67 @@
+// StackExchange.Redis connects to every server that Sentinel lists, and selects the first one whose INFO reports the role master.
+// It disables the other masters, but not the replicas, and fails writes while it has no enabled master. It therefore leaves a
+// node without an error only if it sees these roles in two consecutive checks:
+//
+//                  leaving node   unused nodes
+//   first check    master         slave          The client enables the unused nodes.
+//   second check   slave          master         They accept its writes until it has selected another node.
+using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.PubSub;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Selects the role that INFO reports on one connection. The role is master, except while StackExchange.Redis must be moved away
+/// from a member that is stopping or demoted.
+/// </summary>
+internal sealed class ReportedRole
+{
+    /// <summary>The message that makes StackExchange.Redis check the roles of all its servers.</summary>
+    public static readonly ChannelMessage CheckRequest = new("__Booksleeve_MasterChanged"u8.ToArray(), "*"u8.ToArray());
+
+    private Departure? _lastCheckedDeparture;
+    private bool _isInUse;
+    private bool _isDirect;
+    private bool _isMovable;
+    private bool _isReplica;
+
+    /// <summary>True if the client can be moved and still regards this node as a master.</summary>
+    public bool NeedsCheck => _isMovable && !_isReplica;
+
+    /// <summary>Records that the connection has received a command.</summary>
+    public void OnCommand(CommandCall call)
+    {
+        if (_isInUse || !(call.Spec.AccessesKeys || call.Spec.RunsScript))
+            return;
+        // During a departure, the client also sends a few commands to nodes that it does not select.
+        _isInUse = call.Server.Node.Service.Departure is null;
+        // The client's handshake reads this key unless the client uses Sentinel.
+        _isDirect |= call.Count == 2 && call[1].AsSpan().SequenceEqual("__Booksleeve_TieBreak"u8);
+    }
+
+    /// <summary>Returns the role for the client's current check.</summary>
+    public async Task<string> GetAsync(CommandCall call)
+    {
+        var view = call.Server.Node.Service;
+        _isMovable = !_isDirect && call.Session.Library.StartsWith("SE.Redis", StringComparison.Ordinal);
+        var wasReplica = _isReplica;
+        _isReplica = _isMovable && ShouldReportReplica(view, call.Session) && (wasReplica || UsesSentinel(call));
+        _lastCheckedDeparture = view.Departure;
+        // The responses of the other nodes to the second check must arrive first.
+        if (_isReplica && !wasReplica && view.IsLeaving)
+            await Task.Delay(await call.Server.Node.Drain.GetNoticePeriodAsync());
+        return _isReplica ? "slave" : "master";
+    }
+
+    // A client that knows only this node would have no server left for its writes.
+    private static bool UsesSentinel(CommandCall call) =>
+        call.Server.Connections.Any(other => other.Session.IsSentinel && other.Session.HasSameHost(call.Session));
+
+    private bool ShouldReportReplica(ServiceView view, RespSession session)
+    {
+        if (view.Departure is not { } departure || view.IsPreferred || session.ConnectedMs > departure.SinceMs)
+            return false;
+        var isFirstCheck = departure != _lastCheckedDeparture;
+        return view.IsLeaving ? _isReplica || !isFirstCheck : isFirstCheck && !_isInUse;
+    }
+}
