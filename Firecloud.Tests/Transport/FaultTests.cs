@@ -45,6 +45,35 @@ public class FaultTests(ITestOutputHelper output)
     }
 
     [Fact]
+    public async Task Messages_arrive_in_both_directions_when_both_sides_associate_concurrently_after_a_crash()
+    {
+        const string Hocon = """
+            akka.remote.firecloud-udp.advanced.system-messages = off
+            akka.remote.retry-gate-closed-for = 1 ms
+            """;
+        await using var survivor = UdpSystem.Start(hocon: Hocon);
+        await using var crashed = UdpSystem.Start(hocon: Hocon);
+        await survivor.PingBothDirections(crashed);
+        var disassociations = survivor.Subscribe(typeof(DisassociatedEvent));
+        await crashed.Crash();
+        await using var restarted = UdpSystem.Start(crashed.Address.Port!.Value, Hocon);
+        await UdpSystem.Until(() => !disassociations.IsEmpty, "the old association closes");
+
+        // The delay lets the survivor start its handshake while the handshake of the restarted system is in flight.
+        var delay = new LinkFault { Delay = TimeSpan.FromMilliseconds(30) };
+        await survivor.SetFault(restarted, delay);
+        await restarted.SetFault(survivor, delay);
+        var request = restarted.AskUntilResponse(survivor);
+        await UdpSystem.Until(() => CountAssociations() > 0, "the restarted system opens an association");
+        await Task.WhenAll(request, survivor.AskUntilResponse(restarted));
+
+        // The first responses can arrive before the second handshake has completed.
+        await restarted.AskUntilResponse(survivor);
+
+        int CountAssociations() => survivor.GetPeerStatistics(restarted).Result.Associations;
+    }
+
+    [Fact]
     public Task Akka_cluster_recovers_from_an_even_network_split_without_quarantine() => PartitionAndHeal(TimeSpan.Zero);
 
     [Fact]

@@ -177,6 +177,19 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Handshake_that_is_written_while_the_peer_is_unreachable_arrives_when_the_link_recovers()
+    {
+        var a = await Start("advanced.keepalive-interval = 20 ms\nadvanced.unreachable-after = 60 ms");
+        var b = await Start();
+        var (local, remote) = await Connect(a, b);
+        await a.Transport.ManagementCommand(new SetLinkFault(b.Address, LinkFault.Partition));
+        await UdpSystem.Until(() => !Statistics(a).Peers[0].Reachable, "the peer is unreachable");
+        local.Handle.Write(ByteString.CopyFromUtf8("handshake"));
+        await a.Transport.ManagementCommand(new SetLinkFault(b.Address, null));
+        await UdpSystem.Until(() => !remote.Payloads.IsEmpty, "the handshake");
+    }
+
+    [Fact]
     public async Task Shutdown_flushes_pending_messages_and_closes_the_associations_of_the_peer()
     {
         var (a, b) = (await Start("advanced.shutdown-flush = 10 s"), await Start());

@@ -1,6 +1,7 @@
 // AssociationHandles is not thread-safe. Its state is protected by the lock of the PeerLink that owns the instance.
 using Akka.Actor;
 using Akka.Event;
+using Akka.Remote.Transport;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
@@ -24,6 +25,11 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
     /// </summary>
     public AssociationChannel Channel { get; } = new(budget, pump, peer.OnMessageRejected);
 
+    // Shutdown makes Akka discard its endpoint, which must not outlive the peer's process. Unknown keeps the endpoint and its
+    // unacknowledged system messages. See docs/internals/transport.md, "An endpoint ends with its session".
+    private DisassociateInfo CloseReason =>
+        node.Settings.MemberPermissions.AllowsSystemMessages ? DisassociateInfo.Unknown : DisassociateInfo.Shutdown;
+
     /// <summary>Creates the handle for a new association.</summary>
     public UdpAssociationHandle Create(Association association, Address remote, long nowUs)
     {
@@ -33,6 +39,7 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             Channel,
             association,
             node.Settings.Session.MaxMessageBytes,
+            CloseReason,
             nowUs,
             node.FastPath,
             CreateGuard(),

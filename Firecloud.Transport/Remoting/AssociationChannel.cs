@@ -30,11 +30,14 @@ internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Actio
     /// True if the message bypasses Akka.Remote. In that case, the calling thread sends the message itself unless another
     /// thread is already sending.
     /// </param>
-    public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame)
+    /// <param name="isHandshake">
+    /// True for Akka's handshake, which is queued even if the peer is unreachable, because Akka does not repeat it.
+    /// </param>
+    public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame, bool isHandshake)
     {
         if (association.Sender.IsClosed)
             return false;
-        if (!association.Session.Reachable)
+        if (!association.Session.Reachable && !isHandshake)
             return CountDropped();
         var isQueued = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MaxPooledBytes);
         // Drop the message if the client has exceeded its memory budget, because the session is about to be closed. Rejecting the

@@ -13,6 +13,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private readonly AssociationChannel _owner;
     private readonly Association _association;
     private readonly int _maxMessageBytes;
+    private readonly DisassociateInfo _closeReason;
     private readonly MessageGuard? _guard;
     private readonly FrameFastPath _fastPath;
     private readonly FrameDelivery _frames;
@@ -35,6 +36,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         AssociationChannel owner,
         Association association,
         int maxMessageBytes,
+        DisassociateInfo closeReason,
         long nowUs,
         FrameFastPath fastPath,
         MessageGuard? guard = null,
@@ -48,6 +50,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         _owner = owner;
         _association = association;
         _maxMessageBytes = maxMessageBytes;
+        _closeReason = closeReason;
         OpenedAtUs = nowUs;
         _guard = guard;
         // The continuation runs synchronously on an Akka actor's thread, so it must be short. It only sets the listener and
@@ -82,7 +85,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         if (message.Length > _maxMessageBytes)
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
-        _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false);
+        _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false, isHandshake: !_hasWritten);
         // Report Akka's first write (its handshake) as successful even if the association is already closed. Akka ignores the
         // Disassociated event until that write succeeds, and would not reconnect until its handshake timed out.
         if (_isAkkaBackpressured)
@@ -118,7 +121,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <param name="message">A message created by <see cref="FrameEnvelope.Write"/>.</param>
     /// <returns>False if the message was not accepted and must go through Akka.Remote.</returns>
     public bool TryWrite(ArraySegment<byte> message) =>
-        message.Count <= _maxMessageBytes && _owner.Write(_association, message, isFrame: true);
+        message.Count <= _maxMessageBytes && _owner.Write(_association, message, isFrame: true, isHandshake: false);
 
     /// <inheritdoc/>
     [Obsolete("Obsolete in Akka.Remote. Use the overload that takes a reason.")]
@@ -166,9 +169,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     public void OnClosed()
     {
-        // Use the reason Unknown so that Akka keeps its resend buffer. The reason Shutdown would discard that buffer, and the
-        // reason Quarantined would block the peer.
-        var disassociated = new Disassociated(DisassociateInfo.Unknown);
+        var disassociated = new Disassociated(_closeReason);
         _fastPath.Remove(this);
         lock (_gate)
         {
