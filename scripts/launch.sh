@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Usage: launch.sh [INDEX|grow]
-# Starts all servers defined in config.sh, or only the server with the given INDEX, and waits until the servers respond.
+# Starts all servers defined in config.sh, or only the server with the given INDEX, and waits until the servers serve requests.
 # With "grow", it then starts four spares on this machine and turns them into a new cell.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 started=()
 status_pid=""
+status_code=0
+status_file="$FIRECLOUD_STATE/status"
 cluster_id_file="$FIRECLOUD_STATE/data/cluster-id"
 added_before=$((${#servers[@]} - ${#initial_servers[@]}))
 
@@ -112,15 +114,36 @@ progress() {
     done 2> /dev/null
 }
 
-# wait_for_status MAX_CODE ARGUMENT... repeats `firecloud status ARGUMENT...` until its exit code is at most MAX_CODE. Aborts the launch
-# if a started server has exited, or if no server has made progress for FIRECLOUD_LAUNCH_TIMEOUT seconds.
+is_cluster_healthy() { ((status_code == 0)); }
+
+# Exit code 1 of the status command reports faults, and a higher code means that no server responded.
+has_status() { ((status_code <= 1)); }
+
+# Succeeds if the selected server is connected to all running servers, and either serves or lacks the votes of stopped servers.
+is_server_ready() {
+    local status server="${servers[$index]}"
+    has_status || return 1
+    status="$(< "$status_file")"
+    if [[ "$status" =~ "$server: The node "("is not responding"|"does not respond") ]]; then return 1; fi
+    if grep -F 'is unreachable from' "$status_file" | grep -wF "$server" > /dev/null; then return 1; fi
+    [[ "$status" =~ "$server: The node is not serving requests (reachable votes: "([0-9]+)", quorum: "([0-9]+) ]] || return 0
+    ((BASH_REMATCH[1] < BASH_REMATCH[2])) && [[ "$status" == *"The node is not responding"* ]]
+}
+
+abort_stalled_launch() {
+    abort_launch "The servers did not respond and made no progress for $FIRECLOUD_LAUNCH_TIMEOUT s (FIRECLOUD_LAUNCH_TIMEOUT)." \
+        "See the logs in $FIRECLOUD_STATE."
+}
+
+# wait_for_status CONDITION ARGUMENT... repeats `firecloud status ARGUMENT...` until the function CONDITION succeeds. Returns 1 if no
+# server has made progress for FIRECLOUD_LAUNCH_TIMEOUT seconds, and aborts the launch if a started server has exited.
 wait_for_status() {
-    local code current previous="" begin=$SECONDS progress_at=$SECONDS sampled_at=$SECONDS timeout
+    local current previous="" begin=$SECONDS progress_at=$SECONDS sampled_at=$SECONDS timeout
     local max_timeout=$((FIRECLOUD_LAUNCH_TIMEOUT > 4 ? FIRECLOUD_LAUNCH_TIMEOUT / 2 : 2))
     while true; do
         # The timeout grows, because on a starved machine the status command is slow too.
         timeout=$((SECONDS - begin < 2 ? 2 : SECONDS - begin > max_timeout ? max_timeout : SECONDS - begin))
-        FIRECLOUD_NODES="${FIRECLOUD_NODES:-${initial_servers[*]}}" dotnet "$dll" status "${@:2}" --timeout "${timeout}000" > /dev/null 2>&1 9>&- &
+        FIRECLOUD_NODES="${FIRECLOUD_NODES:-${initial_servers[*]}}" dotnet "$dll" status "${@:2}" --timeout "${timeout}000" > "$status_file" 2>&1 9>&- &
         status_pid=$!
         while true; do
             sleep 0.1
@@ -132,14 +155,11 @@ wait_for_status() {
             fi
             kill -0 "$status_pid" 2> /dev/null || break
         done
-        code=0
-        wait "$status_pid" || code=$?
+        status_code=0
+        wait "$status_pid" || status_code=$?
         status_pid=""
-        if ((code <= $1)); then return; fi
-        if ((timeout == max_timeout && SECONDS - progress_at > FIRECLOUD_LAUNCH_TIMEOUT)); then
-            abort_launch "The servers did not respond and made no progress for $FIRECLOUD_LAUNCH_TIMEOUT s (FIRECLOUD_LAUNCH_TIMEOUT)." \
-                "See the logs in $FIRECLOUD_STATE."
-        fi
+        if "$1"; then return; fi
+        if ((timeout == max_timeout && SECONDS - progress_at > FIRECLOUD_LAUNCH_TIMEOUT)); then return 1; fi
     done
 }
 
@@ -207,15 +227,17 @@ for i in ${index:-"${!servers[@]}"}; do
 done
 if [[ -n "${FIRECLOUD_HERE:-}" ]]; then exit; fi
 if [[ -n "$index" ]]; then
-    # A single server may have to wait for the others before it can serve, so any response is enough. Exit code 3 means no response.
     # An added server may be a spare, which is not a member, so the initial servers are asked instead.
     contact=(--node "${servers[$index]}")
     if ((index >= ${#initial_servers[@]})); then contact=(); fi
-    wait_for_status 1 "${contact[@]}"
+    # A server that responds is left running, because the fault may be in the network or in another server.
+    wait_for_status is_server_ready "${contact[@]}" || has_status || abort_stalled_launch
     firecloud status "${contact[@]}" || true
+    is_server_ready || fail "Server $index is not ready and made no progress for $FIRECLOUD_LAUNCH_TIMEOUT s (FIRECLOUD_LAUNCH_TIMEOUT)." \
+        "See the faults above and the logs in $FIRECLOUD_STATE."
     exit
 fi
-wait_for_status 0
+wait_for_status is_cluster_healthy || abort_stalled_launch
 if [[ "${1:-}" == grow ]]; then grow; fi
 summary="${#servers[@]} servers are running"
 if [[ ${#servers[@]} == 1 ]]; then summary="The server is running"; fi

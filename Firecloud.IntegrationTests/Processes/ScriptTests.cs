@@ -29,6 +29,7 @@ public sealed class ScriptTests : IAsyncLifetime
     private string[] _servers = [.. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}")];
 
     private string _launchTimeoutSeconds = "30";
+    private string _votes = "";
 
     private readonly int[] _respPorts = FreePorts.Tcp(4);
 
@@ -75,7 +76,9 @@ public sealed class ScriptTests : IAsyncLifetime
         AssertOutput(0, $"Server 2 ({_servers[2]}) has stopped.", await RunAsync("kill.sh", "-9", "2"));
         AssertOutput(0, $"Server 2 ({_servers[2]}) is not running.", await RunAsync("kill.sh", _servers[2]));
         var log = await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log"));
-        AssertOutput(0, $"n2 {_servers[2]}, 1 vote", await RunAsync("launch.sh", "2"));
+        var restart = await RunAsync("launch.sh", "2");
+        AssertOutput(0, $"n2 {_servers[2]}, 1 vote", restart);
+        Assert.DoesNotContain("not serving", restart.Output, StringComparison.Ordinal);
         // The restart must have rotated the log of the killed process to node-2.log.1.
         Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log.1")));
         AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
@@ -84,6 +87,24 @@ public sealed class ScriptTests : IAsyncLifetime
         for (var i = 0; i < 4; i++)
             AssertOutput(0, $"Server {i} ({_servers[i]}) has stopped.", kill);
         Assert.Empty(Directory.GetFiles(_stateDirectory, "*.pid"));
+    }
+
+    [Fact, Trait("Category", "Soak")]
+    public async Task Launch_script_waits_until_one_server_serves_unless_too_many_others_are_stopped()
+    {
+        _servers = _servers[..2];
+        AssertOutput(0, "not serving", await RunAsync("launch.sh", "0"));
+
+        // A server with different votes responds, but cannot form a cluster with the first server.
+        _votes = "1 2";
+        _launchTimeoutSeconds = "3";
+        AssertOutput(1, "Server 1 is not ready", await RunAsync("launch.sh", "1"));
+        AssertOutput(0, "has stopped", await RunAsync("kill.sh", "-9", "1"));
+
+        Directory.Delete(Path.Combine(_stateDirectory, "data", "node-1"), recursive: true);
+        _votes = "";
+        _launchTimeoutSeconds = "30";
+        AssertOutput(0, "voting, serving", await RunAsync("launch.sh", "1"));
     }
 
     [Fact]
@@ -188,6 +209,7 @@ public sealed class ScriptTests : IAsyncLifetime
     {
         var info = Command.Program("bash", [Path.Combine(Command.Root, "scripts", script), .. arguments]);
         SetVariable(info, "FIRECLOUD_SERVERS", string.Join(' ', _servers));
+        SetVariable(info, "FIRECLOUD_VOTES", _votes);
         SetVariable(info, "FIRECLOUD_RESP_PORTS", string.Join(' ', _respPorts));
         SetVariable(info, "FIRECLOUD_HTTP_PORTS", "none");
         SetVariable(info, "FIRECLOUD_STATE", _stateDirectory);
@@ -195,7 +217,7 @@ public sealed class ScriptTests : IAsyncLifetime
         SetVariable(info, "FIRECLOUD_LAUNCH_TIMEOUT", _launchTimeoutSeconds);
         SetVariable(info, "RULES", Path.Combine(_stateDirectory, "rules"));
         SetVariable(info, "PATH", $"{_stateDirectory}:{Environment.GetEnvironmentVariable("PATH")}");
-        foreach (var other in new[] { "FIRECLOUD_VOTES", "FIRECLOUD_SETTINGS", "FIRECLOUD_NODES", "FIRECLOUD_HERE" })
+        foreach (var other in new[] { "FIRECLOUD_SETTINGS", "FIRECLOUD_NODES", "FIRECLOUD_HERE" })
             info.Environment.Remove(other);
         return Command.RunAsync(info);
     }
