@@ -24,18 +24,21 @@ internal sealed class SwitchAnnouncer(RespServer server)
         {
             var view = View;
             if (announced is not null && view.PrimaryAddress is { } primary && primary != announced)
-            {
-                foreach (
-                    var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, announced, primary)
-                )
-                    Send(message, toSentinelClients: true);
-            }
+                Announce(announced, primary);
             if (view.IsLeaving && !wasLeaving)
                 _ = RequestRoleChecksAsync(stopping);
             announced = view.PrimaryAddress ?? announced;
             wasLeaving = view.IsLeaving;
             await view.Replaced.WaitAsync(stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+    }
+
+    private void Announce(string previous, string primary)
+    {
+        foreach (var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, previous, primary))
+            Send(message, toSentinelClients: true);
+        // StackExchange.Redis subscribes at only one Sentinel, which may have failed with the previous primary.
+        Send(ReportedRole.CheckRequest, toSentinelClients: false);
     }
 
     private async Task RequestRoleChecksAsync(CancellationToken stopping)
