@@ -27,19 +27,21 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// <param name="freeBytes">The free space on the disk.</param>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
     /// <param name="isCollecting">True if the previous result was not 0.</param>
+    /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
     public static double GetAgeCutoff(
         long fileCount,
         long totalBytes,
         long garbageBytes,
         long freeBytes,
         long headroomBytes,
-        bool isCollecting
+        bool isCollecting,
+        bool isUrgent = false
     )
     {
         // Garbage may grow to the size of the live values, at which point the oldest files contain little else. A disk with
         // little free space tolerates less garbage, at the cost of more copying.
         var liveBytes = Math.Max(0, totalBytes - garbageBytes);
-        var toleratedBytes = Math.Clamp(headroomBytes / 2, liveBytes / 20, liveBytes);
+        var toleratedBytes = isUrgent ? 0 : Math.Clamp(headroomBytes / 2, liveBytes / 20, liveBytes);
         if (garbageBytes <= Math.Max(MinGarbageBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
             return 0;
         // The copies are written before the old files are deleted. RocksDB applies the fraction to the number of files and rounds
@@ -50,7 +52,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     }
 
     /// <summary>Starts or stops the garbage collection.</summary>
-    public void Poll()
+    /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
+    public void Poll(bool isUrgent)
     {
         var garbageBytes = directory.GetNumericProperty("rocksdb.live-blob-file-garbage-size");
         var cutoff =
@@ -62,7 +65,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
                     garbageBytes,
                     directory.Space.FreeBytes,
                     directory.Space.HeadroomBytes,
-                    isCollecting: _ageCutoff > 0
+                    isCollecting: _ageCutoff > 0,
+                    isUrgent
                 );
         if (cutoff == _ageCutoff)
             return;

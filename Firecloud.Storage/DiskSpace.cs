@@ -8,11 +8,16 @@
 // When the free space reaches the reserve size plus 6 W, the reserve is recreated and the disk no longer counts as full. If the
 // next compaction is larger than the reserve, both thresholds rise by the difference.
 //
-// The disk counts as exhausted below 2 W plus the pending batch. The replica then stops all writes, because the next sync could
-// fail. Writes resume when the free space reaches 3 W plus the pending batch.
+// The disk counts as exhausted below 2 W plus the pending batch. The replica then stores no values, because a flush could
+// fail, until the free space reaches 3 W plus the pending batch.
+//
+// Writes of values may use half of the reserve, and locks and commit slots another quarter. The rest is for deletes and for the
+// compactions that reclaim their space.
 //
 // The reserve requires a file system that honors fallocate. On a file system that compresses data or does not support the call,
 // the file occupies no space and there is no reserve.
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Storage;
 
 internal sealed class DiskSpace
@@ -28,6 +33,7 @@ internal sealed class DiskSpace
     private readonly Func<long> _getFreeBytes;
     private long _freeBytes;
     private long _compactionShortfallBytes;
+    private long _capacityBytes; // The free space plus the size of the table and blob files, while the disk is full.
     private volatile bool _isFull;
     private volatile bool _isExhausted;
 
@@ -60,9 +66,7 @@ internal sealed class DiskSpace
     /// </summary>
     public bool IsFull => _isFull;
 
-    /// <summary>
-    /// Gets a value indicating whether the disk lacks space even for essential writes such as Paxos promises and tombstones.
-    /// </summary>
+    /// <summary>Gets a value indicating whether the disk lacks the space to flush both write buffers.</summary>
     public bool IsExhausted => _isExhausted;
 
     /// <summary>Gets the number of bytes that can still be written before the disk counts as full.</summary>
@@ -89,6 +93,7 @@ internal sealed class DiskSpace
             if (!_isFull && free < FullThresholdBytes + pendingBytes)
             {
                 _isFull = true;
+                _capacityBytes = 0;
                 File.Delete(_path);
                 free = _getFreeBytes();
             }
@@ -99,6 +104,23 @@ internal sealed class DiskSpace
             }
             _isExhausted = free < (_isExhausted ? LowThresholdBytes : LowThresholdBytes - _writeBufferBytes) + pendingBytes;
             Interlocked.Exchange(ref _freeBytes, free);
+        }
+    }
+
+    /// <summary>Returns the part of the reserve that writes may still use on a full disk.</summary>
+    /// <param name="fileBytes">The size of the table and blob files.</param>
+    /// <param name="bufferedBytes">The size of the writes that await a flush.</param>
+    /// <param name="isCompacting">True if a compaction is running.</param>
+    public ReserveBudget MeasureBudget(long fileBytes, long bufferedBytes, bool isCompacting)
+    {
+        lock (_lock)
+        {
+            // The output of a running compaction counts as free space, because its input is about to be deleted.
+            _capacityBytes = Math.Max(_freeBytes + fileBytes, isCompacting ? _capacityBytes : 0);
+            if (_isExhausted)
+                return _freeBytes < bufferedBytes + _writeBufferBytes / 2 ? ReserveBudget.ReadOnly : default;
+            var unusedBytes = _capacityBytes - fileBytes - bufferedBytes - FullThresholdBytes;
+            return ReserveBudget.RoundDown(unusedBytes - _reserveBytes / 2, unusedBytes - _reserveBytes / 4);
         }
     }
 

@@ -15,6 +15,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     private const int IndexEntryBytes = 32;
     private const int SetEntryBytes = 96;
 
+    // The writes in flight take a store beyond its limit, which must not consume the whole budget of a small one.
+    private const long MinValueBudgetBytes = 4 << 20;
+
     private readonly RecordHeap _heap = new();
     private readonly List<Snapshot> _snapshots = [];
     private long _snapshotBytes;
@@ -205,13 +208,15 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public DiskSpaceStatus Poll()
     {
-        // Allow 50% more during recovery. Writes in flight can take the other members beyond the limit, and this store must still
-        // be able to copy all their records.
-        var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + LimitBytes / 2;
+        var valueBudgetBytes = Math.Max(LimitBytes / 8, MinValueBudgetBytes);
+        // A recovering store must be able to copy all records of the other members, which may have exceeded the limit.
+        var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + Math.Max(LimitBytes / 2, 2 * valueBudgetBytes);
+        var valueBytes = LimitBytes + valueBudgetBytes - RecordBytes;
         _isFull = RecordBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
-        // Never report exhaustion, because that would block deletes, which are the only way to free memory.
+        // Never report exhaustion, because memory can always replace a record with one of the same size.
         return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes))
         {
+            Budget = _isFull ? ReserveBudget.RoundDown(valueBytes, valueBytes + valueBudgetBytes / 2) : ReserveBudget.Unlimited,
             HeadroomBytes = _isFull ? 0 : Math.Max(0, LimitBytes - RecordBytes),
         };
     }

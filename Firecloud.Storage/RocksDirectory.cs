@@ -178,6 +178,16 @@ internal sealed class RocksDirectory : IDisposable
             GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
         );
 
+    /// <summary>Returns the part of the reserve that writes may still use.</summary>
+    public ReserveBudget MeasureBudget() =>
+        Space.IsFull
+            ? Space.MeasureBudget(
+                GetSize().SizeBytes,
+                GetNumericProperty("rocksdb.cur-size-all-mem-tables"),
+                isCompacting: GetNumericProperty("rocksdb.num-running-compactions") > 0
+            )
+            : ReserveBudget.Unlimited;
+
     /// <summary>
     /// Returns an upper bound for the size of the next compaction of level 0, in bytes. RocksDB cannot split that compaction,
     /// because the files of level 0 overlap.

@@ -146,8 +146,8 @@ internal sealed class RocksRecordStore : IOpenStore
     public bool IsFull => _directory.Space.IsFull;
 
     /// <summary>
-    /// Gets a value indicating whether a sync could fail for lack of disk space, in which case the caller must not write. This
-    /// property can be read from any thread.
+    /// Gets a value indicating whether a sync could fail for lack of disk space, in which case the caller must not write
+    /// values. This property can be read from any thread.
     /// </summary>
     public bool IsExhausted => _isExhausted || _directory.Space.IsExhausted;
 
@@ -324,12 +324,18 @@ internal sealed class RocksRecordStore : IOpenStore
         _isExhausted = space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushIdleGarbage();
-        if (!_isExhausted)
+        var budget = _isExhausted && _directory.IsFlushPending ? ReserveBudget.ReadOnly : _directory.MeasureBudget();
+        // Even an exhausted store compacts, because nothing else returns the space of its deleted values.
+        if (!budget.IsReadOnly)
         {
-            _directory.Blobs.Poll();
+            _directory.Blobs.Poll(isUrgent: budget.ValueBytes == 0);
             _directory.Compactor.Poll();
         }
-        return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes) { HeadroomBytes = _directory.Space.HeadroomBytes };
+        return new DiskSpaceStatus(IsFull || IsExhausted, IsExhausted, FreeBytes)
+        {
+            HeadroomBytes = space.HeadroomBytes,
+            Budget = budget,
+        };
     }
 
     /// <inheritdoc/>

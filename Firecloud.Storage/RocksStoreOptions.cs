@@ -54,11 +54,12 @@ internal sealed record RocksStoreOptions
     /// <summary>
     /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
     /// lets deletes continue for longer. The minimum is three times the write buffer size, which covers two buffers that await a
-    /// flush and the log of a third. The default is 128 MiB or <see cref="MaxCompactionBytes"/>, whichever is larger.
+    /// flush and the log of a third. The default is at least 128 MiB, and leaves room for a compaction when values have used
+    /// their half of it.
     /// </summary>
     public long ReserveBytes
     {
-        get => field == 0 ? Math.Max(128L << 20, MaxCompactionBytes) : field;
+        get => field == 0 ? Math.Max(128L << 20, 6 * WriteBufferBytes) : field;
         init;
     }
 

@@ -61,6 +61,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         {
             ReplyStatus.Done => AuditWriter.Ran,
             null or ReplyStatus.Deposed or ReplyStatus.Unknown => AuditWriter.MayHaveRun,
+            ReplyStatus.DiskFull when remote.Request.Attempt > 1 => AuditWriter.MayHaveRun,
             ReplyStatus.Denied or ReplyStatus.Invalid or ReplyStatus.DiskFull or ReplyStatus.Suspended => AuditWriter.WasRefused,
             _ => null,
         };

@@ -408,7 +408,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.IsReady = view.State != NodeState.Waiting;
         _coordinator.SetInstallingMembers(view.Installing);
         _coordinator.SetReachable(view.Usable, view.Suspected, view.Demoted, view.WarmingUp.Without(_node.Self));
-        _coordinator.SetDiskFullMembers(view.Full);
+        _coordinator.SetDiskFullMembers(view.Full, view.Budgets);
         ReleaseStartupRequests();
     }
 

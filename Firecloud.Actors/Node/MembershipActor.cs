@@ -123,7 +123,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 _bootstrap.OnStoreFailed(failed.Reason);
                 break;
             case DiskSpaceChanged disk:
-                _bootstrap.SetDiskFull(disk.IsFull);
+                _bootstrap.SetDiskFull(disk.IsFull, disk.Budget);
                 break; // The other members learn of the change from the next heartbeat response.
             case AdminRequest { Command: AdminCommand.Bootstrap }:
                 Sender.Tell(Bootstrap(), Self);
@@ -475,6 +475,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Configuration.Epoch
         )
         {
+            Budgets = _bootstrap.Budgets,
             Declaring = _bootstrap.DeclaringMembers,
             WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected | demoted, votes, NowMs),
             Installing = _reachability.Installing,

@@ -45,7 +45,7 @@ internal sealed class DiskSpaceMonitor(
         _lastCheckMs = _node.Time.MonotonicMs();
         var storage = _node.Settings.Storage;
         var diskSpace = store.Poll();
-        var hasChanged = diskSpace.IsFull != replica.DiskSpace.IsFull;
+        var previous = replica.DiskSpace;
         replica.DiskSpace = diskSpace;
         if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
         {
@@ -60,6 +60,7 @@ internal sealed class DiskSpaceMonitor(
             _movedAsideDirectories
         )
         {
+            Exhausted = diskSpace.IsExhausted,
             SizeBytes = _size.SizeBytes,
             PendingCompactionBytes = _size.PendingCompactionBytes,
             BackgroundErrors = _backgroundErrors,
@@ -67,9 +68,21 @@ internal sealed class DiskSpaceMonitor(
         };
         _node.Counters.Store = status;
         _node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
-        if (!hasChanged)
-            return;
-        onChanged(new DiskSpaceChanged(status.Full));
+        if (diskSpace.IsFull != previous.IsFull || diskSpace.Budget != previous.Budget)
+            onChanged(new DiskSpaceChanged(diskSpace.IsFull, diskSpace.Budget));
+        if (diskSpace.IsFull != previous.IsFull)
+            LogFullChanged(status);
+        if (diskSpace.IsExhausted && !previous.IsExhausted)
+            log.Warning(
+                "F229 {Store} has exhausted its reserve ({Usage}). The node serves reads, but is not ready. {Remedy}",
+                status.DescribeLocation(),
+                status.DescribeUsage(),
+                status.DescribeRemedy()
+            );
+    }
+
+    private void LogFullChanged(StoreStatus status)
+    {
         if (status.Full)
             log.Warning(
                 "F211 {Store} is full ({Usage}). The node does not accept new values. {Remedy}",

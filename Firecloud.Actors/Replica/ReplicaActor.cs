@@ -330,6 +330,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             DeclaredClusterId = _node.DeclaredClusterId,
             InitialStoreIds = membership.InitialStoreIds,
             Demoted = membership.Demoted,
+            Budgets = membership.Budgets,
         };
         CheckIfSuperseded();
         _replica.SetView(view, NowMs);

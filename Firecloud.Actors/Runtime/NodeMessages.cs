@@ -40,6 +40,9 @@ internal sealed record MembershipViewChanged(
     /// <inheritdoc cref="Protocol.Cluster.ClusterBootstrap.DeclaringMembers"/>
     public MemberSet Declaring { get; init; }
 
+    /// <summary>Gets the reserve budget that each member last reported.</summary>
+    public IReadOnlyList<ReserveBudget> Budgets { get; init; } = ReserveBudget.AllUnlimited;
+
     /// <summary>Gets the members that are both reachable and voting.</summary>
     public MemberSet Usable => Reachable & Voting;
 
@@ -118,9 +121,10 @@ internal sealed record PauseForEpoch(uint Epoch, Action OnPaused);
 /// <param name="Reason">A human-readable description of the failure.</param>
 internal sealed record StoreFailed(string Reason);
 
-/// <summary>Sent by the replica when its disk becomes full or has free space again.</summary>
+/// <summary>Sent by the replica when its disk becomes full, has free space again, or has another budget.</summary>
 /// <param name="IsFull">True if the disk is too full to accept new values.</param>
-internal sealed record DiskSpaceChanged(bool IsFull);
+/// <param name="Budget">The part of the reserve that writes may still use.</param>
+internal sealed record DiskSpaceChanged(bool IsFull, ReserveBudget Budget);
 
 /// <summary>Sent by the replica to report the progress of its recovery.</summary>
 /// <param name="Progress">

@@ -112,7 +112,7 @@ internal sealed class ClusterBootstrap
         _freshness.InheritFrom(previous._freshness, unchangedSlots);
         if (previous._storeId != _storeId)
             return;
-        SetDiskFull(previous._diskFullMembers.Contains(_self));
+        SetDiskFull(previous._diskFullMembers.Contains(_self), previous.Budgets[_self]);
         if (previous.State == NodeState.StoreFailed)
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
@@ -178,9 +178,21 @@ internal sealed class ClusterBootstrap
     /// </summary>
     public MemberSet DiskFullMembers => _diskFullMembers;
 
-    /// <summary>Records whether the local disk is too full to accept new values.</summary>
-    public void SetDiskFull(bool isFull) =>
-        _diskFullMembers = isFull ? _diskFullMembers.With(_self) : _diskFullMembers.Without(_self);
+    /// <summary>Gets the reserve budget that each member last reported. The list is replaced when a budget changes.</summary>
+    public IReadOnlyList<ReserveBudget> Budgets { get; private set; } = ReserveBudget.AllUnlimited;
+
+    /// <summary>Records whether the local disk is too full to accept new values, and its budget.</summary>
+    public void SetDiskFull(bool isFull, ReserveBudget budget) => SetDiskFull(_self, isFull, budget);
+
+    private void SetDiskFull(int member, bool isFull, ReserveBudget budget)
+    {
+        _diskFullMembers = isFull ? _diskFullMembers.With(member) : _diskFullMembers.Without(member);
+        if (Budgets[member] == budget)
+            return;
+        ReserveBudget[] budgets = [.. Budgets];
+        budgets[member] = budget;
+        Budgets = budgets;
+    }
 
     /// <summary>Records the progress or the completion of the replica's recovery.</summary>
     /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
@@ -254,6 +266,7 @@ internal sealed class ClusterBootstrap
             _diskFullMembers.Contains(_self)
         )
         {
+            Budget = Budgets[_self],
             ReplacesLostStore = _replacesLostStore && ClusterId == 0,
             DeclaredClusterId = DeclaredClusterId,
             NewestBatch = _freshness.GetNewestBatch(heartbeat.From, heartbeat.StoreId),
@@ -276,7 +289,7 @@ internal sealed class ClusterBootstrap
         _voting = isCompatible && response.CanVote ? _voting.With(member) : _voting.Without(member);
         if (!isCompatible)
             return;
-        _diskFullMembers = response.IsDiskFull ? _diskFullMembers.With(member) : _diskFullMembers.Without(member);
+        SetDiskFull(member, response.IsDiskFull, response.Budget);
         _storeIds[member] = response.StoreId;
         _declaredClusterIds[member] = response.DeclaredClusterId;
         _isEmpty[member] = response.ClusterId == 0;

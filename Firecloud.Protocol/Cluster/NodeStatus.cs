@@ -96,6 +96,9 @@ internal sealed record StoreStatus(
     IReadOnlyList<string> MovedAsideDirectories
 )
 {
+    /// <summary>Gets a value indicating whether the reserve of a full disk is used up too.</summary>
+    public bool Exhausted { get; init; }
+
     /// <summary>Gets the size of the store's table and blob files, or of its records in memory, in bytes.</summary>
     public long SizeBytes { get; init; }
 

@@ -334,7 +334,13 @@ internal sealed class Coordinator
     public void SetInstallingMembers(MemberSet members) => _context.Reachability.InstallingMembers = members;
 
     /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
-    public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
+    /// <param name="members">The members.</param>
+    /// <param name="budgets">The reserve budgets, indexed by member.</param>
+    public void SetDiskFullMembers(MemberSet members, IReadOnlyList<ReserveBudget> budgets)
+    {
+        _context.Reachability.DiskFullMembers = members;
+        _context.Reserve.Budgets = budgets;
+    }
 
     /// <summary>Sets the cluster time, which is used only for expirations.</summary>
     public void SetTime(ClusterTime time)

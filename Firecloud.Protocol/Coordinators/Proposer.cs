@@ -14,7 +14,6 @@ using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators;
@@ -452,26 +451,15 @@ internal sealed class Proposer
         Outbox.Reply(read.ReadOperation.Origin, NotExecuted(read.ReadOperation.Request, read.Shard, status));
     }
 
-    // Returns the reason to reject a request, or null to admit it. Retries are admitted even when disks are full, because an
-    // earlier attempt may have been applied and the client needs that result.
+    // Returns the reason to reject a request, or null to admit it.
     private ReplyStatus? GetRejectionReason(Request request)
     {
         if (!Reachability.HasQuorum)
             return ReplyStatus.NoQuorum;
         if (Calls.IsFull)
             return ReplyStatus.Busy;
-        var lacksDiskSpace = !Reachability.HasDiskSpace && request.Attempt == 1 && RequiresDiskSpace(request);
-        return lacksDiskSpace ? ReplyStatus.DiskFull : null;
+        return Context.Reserve.Excludes(request) ? ReplyStatus.DiskFull : null;
     }
-
-    // Configuration changes are allowed on full disks, because they are needed to replace a full member or to move shards away.
-    private static bool RequiresDiskSpace(Request request) =>
-        TransactionKeys.IsSlot(request.Key.Span)
-            ? !request.Operation.FreesSpace && CommitRecord.StoresValues(request.Operation.Value)
-            : request.Operation.RequiresDiskSpace && !IsWritableOnFullDisk(request.Key);
-
-    private static bool IsWritableOnFullDisk(Key key) =>
-        TransactionKeys.IsBackupList(key) || key == LastBackup.Key || key == ConfigurationRecord.Key;
 
     private void OnQuorumLost()
     {

@@ -109,13 +109,18 @@ internal static class FailureResults
         var unreachable = route.Configuration.Votes.AllMembers - route.Reachable;
         var message =
             $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
-            + (
-                pending.Operation.IsRead
-                    ? "The key is moving to these members and cannot be read yet. "
-                    : "Gets and deletes still work. "
-            )
+            + DescribeFullStorage(pending.Operation)
             + string.Concat(unreachable.Select(i => DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
             + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
+
+    private static string DescribeFullStorage(Operation operation) =>
+        operation switch
+        {
+            { IsRead: true } => "The key is moving to these members and cannot be read yet. ",
+            { DeletesKey: true } => "The reserve has no space for this delete. Gets still work. ",
+            { RequiresDiskSpace: false } => "The reserve has no space for this change. Gets and deletes still work. ",
+            _ => "Gets and deletes still work. ",
+        };
 }

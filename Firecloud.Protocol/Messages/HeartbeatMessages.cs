@@ -60,6 +60,9 @@ internal sealed record HeartbeatResponse(
     bool IsDiskFull
 )
 {
+    /// <summary>Gets the part of its reserve that the responder offers while its disk is full.</summary>
+    public ReserveBudget Budget { get; init; } = ReserveBudget.Unlimited;
+
     /// <summary>
     /// Gets the sequence number of the last write batch that the heartbeat's sender has synced to disk, as far as the responder
     /// knows. The value is 0 if the responder knows of no such batch.

@@ -174,10 +174,7 @@ internal sealed class Replica
         if (IsSuperseded)
             request = request with { Items = [.. request.Items.Where(IsNeededForSuspension)] };
         if (DiskSpace.IsFull)
-        {
-            var othersWithSpace = _view.Usable.Without(_self) - _view.DiskFull;
-            request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(othersWithSpace));
-        }
+            request = new FullStoreFilter(_store, DiskSpace, _view, _configuration.Votes, _self).Apply(request);
         _store.Prefetch(request.Items);
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
@@ -276,7 +273,7 @@ internal sealed class Replica
                 break;
             case RegisterIncarnation m when m.From != self:
                 Recovery?.OnMemberRecovering(m.From);
-                if (CanVote && !DiskSpace.IsExhausted)
+                if (CanVote && !DiskSpace.Budget.IsReadOnly)
                     SendToReplica(m.From, _acceptor.Handle(m, _configuration.Shards));
                 break;
             case TreeRequest m when m.From != self:

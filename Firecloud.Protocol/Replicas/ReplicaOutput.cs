@@ -50,6 +50,9 @@ internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberS
     /// <summary>The initial view, in which nothing is known about the cluster.</summary>
     public static readonly ReplicaView None = new(NodeState.Waiting, [], [], []);
 
+    /// <summary>Gets the reserve budget that each member last reported.</summary>
+    public IReadOnlyList<ReserveBudget> Budgets { get; init; } = ReserveBudget.AllUnlimited;
+
     /// <summary>Gets the cluster ID, or 0 if the node does not belong to a cluster yet.</summary>
     public ulong ClusterId { get; init; }
 

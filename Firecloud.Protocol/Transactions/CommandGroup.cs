@@ -255,6 +255,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 foreach (var phase in Evaluate(transaction.Keys))
                     yield return phase;
                 transaction.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
+                transaction.IsBatch = _batch.Count > 1;
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
                 if (_mustRunAlone)
                     transaction.Abort(FailureResults.Cancelled);

@@ -45,7 +45,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private (Key, Operation) CreateSlotWrite(TransactionPart part, CommitRecord record) =>
         (part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, record.Encode()) with { FreesSpace = _freesSpace });
 
-    // Moving an element between two lists counts too, because reliable queues remove their jobs that way.
+    // A job queue removes a job by moving it to another collection, often with additional data. Commands that only share a
+    // transaction must not grow the data, because producers would then use up the reserve that the consumers need.
     private bool FreesSpace()
     {
         var totalBytes = 0L;
@@ -55,6 +56,9 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             if (!key.HasChanges)
                 continue;
             var bytes = key.Changes.GrowthBytes;
+            var removesElement = bytes < 0 && key.Read.ValueKind != ValueKind.String;
+            if (removesElement && !transaction.IsBatch)
+                return true;
             var addsRecord = key.Read.Value is null && key.Changes.Current is { Value: not null, ValueKind: not ValueKind.List };
             totalBytes += addsRecord ? bytes + key.Key.Length + CommitRecord.MaxWriteOverheadBytes : bytes;
             hasShrunk |= bytes < 0 || key.Changes.OnlySetsExpiry;

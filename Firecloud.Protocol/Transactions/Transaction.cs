@@ -76,6 +76,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Gets or sets a value indicating whether the locks must still be held when the result is available.</summary>
     public bool KeepsLocks { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether the transaction consists of several independent commands.</summary>
+    public bool IsBatch { get; set; }
+
     /// <summary>Gets a value indicating whether the current attempt has its locks in the owner's memory.</summary>
     internal bool UsesLog { get; private set; }
 

@@ -19,7 +19,8 @@ internal static class NodeCodec
     private const byte CanVote = 1;
     private const byte IsDiskFull = 2;
     private const byte ReplacesLostStore = 4;
-    private const byte IsPrimary = 8;
+    private const byte IsStoreReadOnly = 8;
+    private const byte IsPrimary = 16;
     private const byte IsDone = 1;
     private const byte IsUnknown = 2;
     private const byte HasRecord = 4;
@@ -64,12 +65,18 @@ internal static class NodeCodec
                 (response.CanVote ? CanVote : 0)
                 | (response.IsDiskFull ? IsDiskFull : 0)
                 | (response.ReplacesLostStore ? ReplacesLostStore : 0)
+                | (response.Budget.IsReadOnly ? IsStoreReadOnly : 0)
                 | (response.RedisListeners.IsPrimary ? IsPrimary : 0)
             )
         );
         writer.WriteInt32(response.InitialStoreIds.Count);
         foreach (var storeId in response.InitialStoreIds)
             writer.WriteFixed64(storeId);
+        if (response.IsDiskFull)
+        {
+            writer.WriteSigned(response.Budget.ValueBytes);
+            writer.WriteSigned(response.Budget.TotalBytes);
+        }
         writer.WriteVarint(response.NewestBatch);
         writer.WriteIncarnation(response.Incarnation);
         writer.WriteVarint(response.DeclaredClusterId);
@@ -90,10 +97,11 @@ internal static class NodeCodec
         var requesterStoreId = reader.ReadFixed64();
         var fingerprint = reader.ReadFixed64();
         var clusterId = reader.ReadFixed64();
-        var flags = reader.ReadFlags(CanVote | IsDiskFull | ReplacesLostStore | IsPrimary);
+        var flags = reader.ReadFlags(CanVote | IsDiskFull | ReplacesLostStore | IsStoreReadOnly | IsPrimary);
         var initialStoreIds = new ulong[reader.ReadCount(8)];
         for (var i = 0; i < initialStoreIds.Length; i++)
             initialStoreIds[i] = reader.ReadFixed64();
+        var budget = (flags & IsDiskFull) == 0 ? ReserveBudget.Unlimited : new(reader.ReadSigned(), reader.ReadSigned());
         return new HeartbeatResponse(
             from,
             storeId,
@@ -105,6 +113,7 @@ internal static class NodeCodec
             (flags & IsDiskFull) != 0
         )
         {
+            Budget = budget with { IsReadOnly = (flags & IsStoreReadOnly) != 0 },
             ReplacesLostStore = (flags & ReplacesLostStore) != 0,
             NewestBatch = reader.ReadVarint(),
             Incarnation = reader.ReadIncarnation(),

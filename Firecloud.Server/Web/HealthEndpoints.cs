@@ -83,6 +83,13 @@ internal static class HealthEndpoints
             ? $"The node's disk has been stalled for {status.Health.DiskBlockedMs / 1000} s."
             : null;
 
+    /// <summary>Returns the reason why the node should receive no clients, or null if there is none.</summary>
+    /// <remarks>The gate ignores the disk space, because systemd stops a node that does not pass it after a start.</remarks>
+    public static string? GetReadinessObstacle(NodeStatus status, ReadinessGate gate) =>
+        status.Store is { Exhausted: true } store
+            ? $"The node's disk is full and its reserve is exhausted. The node still serves reads. {store.DescribeRemedy()}"
+            : gate.GetObstacle(status);
+
     private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, ReadinessGate? readiness)
     {
         var isHealthy = false;
@@ -90,7 +97,7 @@ internal static class HealthEndpoints
         try
         {
             var status = await statusTask;
-            var obstacle = readiness is null ? GetLivenessObstacle(status) : readiness.GetObstacle(status);
+            var obstacle = readiness is null ? GetLivenessObstacle(status) : GetReadinessObstacle(status, readiness);
             isHealthy = obstacle is null;
             body = obstacle ?? (readiness is null ? "ok" : DescribeServing(status));
         }

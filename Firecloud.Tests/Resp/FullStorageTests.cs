@@ -36,6 +36,25 @@ public sealed class FullStorageTests
     }
 
     [Fact]
+    public async Task Full_queue_drains_although_its_fetch_script_stores_more_than_it_removes()
+    {
+        const string Fetch = "return redis.call('ZADD', KEYS[2], 1, redis.call('LPOP', KEYS[1]) .. ':attempt-1')";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
+        await using var client = await cluster.ConnectAsync();
+        string[] jobs = [.. Enumerable.Range(0, 20).Select(i => $"{i:D500}")];
+        await client.ExecuteAsync(["RPUSH", "queue", "first", .. jobs]);
+        await FillAsync(cluster);
+
+        var mixed = await client.PipelineAsync(["LPOP", "queue"], ["SET", "other", jobs[0]]);
+        Assert.Matches("^-DISKFULL ", mixed[1]);
+        foreach (var job in jobs)
+        {
+            Assert.Equal(":1", await client.ExecuteAsync("EVAL", Fetch, "2", "queue", "reserved"));
+            Assert.Equal(":1", await client.ExecuteAsync("ZREM", "reserved", $"{job}:attempt-1"));
+        }
+    }
+
+    [Fact]
     public async Task Refusal_names_an_absent_member_and_the_command_that_frees_the_space()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1, 1, 1]);

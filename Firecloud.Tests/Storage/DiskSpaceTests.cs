@@ -1,4 +1,5 @@
 // Tests the reserve file, which preallocates disk space so that the store can release it when the disk is almost full.
+using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Xunit;
 
@@ -111,6 +112,31 @@ public sealed class DiskSpaceTests : IDisposable
         space.ExpectCompaction(0);
         space.Refresh(0);
         Assert.False(space.IsFull);
+    }
+
+    [Fact]
+    public void Budget_counts_buffered_writes_but_not_the_output_of_a_running_compaction()
+    {
+        _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes;
+        var space = Open();
+        Assert.Equal(ReserveBytes / 2, space.MeasureBudget(0, bufferedBytes: 0, isCompacting: false).ValueBytes);
+        Assert.Equal(new ReserveBudget(0, ReserveBytes / 4), space.MeasureBudget(0, ReserveBytes / 2, isCompacting: false));
+
+        _freeBytesWithoutReserve -= ReserveBytes;
+        space.Refresh(0);
+
+        Assert.Equal(ReserveBytes / 2, space.MeasureBudget(0, bufferedBytes: 0, isCompacting: true).ValueBytes);
+        Assert.True(space.MeasureBudget(0, bufferedBytes: 0, isCompacting: false).IsSpent);
+    }
+
+    [Fact]
+    public void Blob_files_keep_no_garbage_when_the_reserve_has_no_budget()
+    {
+        Assert.Equal(0, GetCutoff(isUrgent: false));
+        Assert.NotEqual(0, GetCutoff(isUrgent: true));
+
+        static double GetCutoff(bool isUrgent) =>
+            BlobCollector.GetAgeCutoff(100, 3000L << 20, 100 << 20, 200 << 20, 0, isCollecting: false, isUrgent);
     }
 
     private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, () => FreeBytes);

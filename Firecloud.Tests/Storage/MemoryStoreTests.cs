@@ -52,8 +52,8 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     [Fact]
     public void MemoryRecordStore_reports_full_with_hysteresis_and_has_a_higher_limit_during_recovery()
     {
-        Assert.True(IsFullWith(1_500_000));
-        Assert.False(IsFullWith(1_400_000));
+        Assert.True(IsFullWith(9_400_000));
+        Assert.False(IsFullWith(8_900_000));
         _store.Identity = new StoreIdentity(1) { ClusterId = 1 };
         Assert.False(IsFullWith(990_000));
         Assert.True(IsFullWith(1_000_000));

@@ -232,6 +232,7 @@ internal static class GoldenMessages
             "heartbeat response with a watermark from a member that lost its state",
             new HeartbeatResponse(1, Boot, 2, 3, 0, [], false, true)
             {
+                Budget = new ReserveBudget(1, 2) { IsReadOnly = true },
                 NewestBatch = 300,
                 Incarnation = 2,
                 ReplacesLostStore = true,
@@ -243,7 +244,7 @@ internal static class GoldenMessages
                 RedisListeners = new RedisListeners("a:1", "a:2"),
             },
             "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 "
-                + "06 00 AC02 02 09 06 08 04 05 06 07 03613A31 03613A32"
+                + "0E 00 02 04 AC02 02 09 06 08 04 05 06 07 03613A31 03613A32"
         ),
         ("cleanup request", new CleanupRequest(), "0135 0000000000000000"),
         ("status request", new StatusRequest(), "0108 0000000000000000"),

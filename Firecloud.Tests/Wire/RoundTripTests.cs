@@ -172,8 +172,8 @@ public class RoundTripTests(ITestOutputHelper output)
     [InlineData("01000000000000000000", "Message kind 0 is not supported")]
     [InlineData("01FF0000000000000000", "Message kind 255 is not supported")]
     [InlineData(
-        "011F000000000000000001010203040506070801020304050607080102030405060708000000000000000010",
-        "flags value 16 has bits outside the supported mask 15"
+        "011F000000000000000001010203040506070801020304050607080102030405060708000000000000000020",
+        "flags value 32 has bits outside the supported mask 31"
     )]
     [InlineData("011E000000000000000004", "Member index 4 is out of range for 4 members")]
     [InlineData("010500000000000000000001800200", "Shard 256 is out of range for 256 shards")]

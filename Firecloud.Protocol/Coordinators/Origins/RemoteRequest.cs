@@ -30,6 +30,9 @@ internal sealed class RemoteRequest(GatewayPeer gateway, Request request, long a
     /// </summary>
     public ushort PrincipalTag => gateway.From.Principal is null ? request.PrincipalTag : Flow.PrincipalTag;
 
+    /// <summary>Gets a value indicating whether a member has created the request instead of forwarding it for a client.</summary>
+    public bool IsCreatedByMember => gateway.From is { Principal: null, IsTrusted: true } && request.Id.Client == gateway.Id;
+
     public Key Key => request.Key;
 
     public Operation Operation => request.Operation;

@@ -163,14 +163,16 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
     {
         var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.LatestWallMs);
+        if (pending is { } restore && owner.TryRejectForSpace(restore, previous, decision))
+            return;
         owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
     }
 
     // Fetching a record from the previous cell also stores it. If the disks are full, reads are therefore refused, including
-    // those that copy the shard. The writes that are allowed on full disks, such as deletes, may still fetch.
+    // those that copy the shard. Deletes may still fetch, and so may other writes while the reserve has a budget.
     private void StartPull(KeyState state, RecordCall prepare)
     {
-        if (!context.Reachability.HasDiskSpace && state.Waiting.All(waiting => waiting.Request.Operation.IsRead))
+        if (context.Reserve.IsActive && !state.Waiting.Any(waiting => MayPullIntoReserve(waiting.Request.Operation)))
         {
             state.PendingPrepare = null;
             Refuse(state, ReplyStatus.DiskFull);
@@ -179,6 +181,9 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         context.Calls.RetainMemory(prepare);
         context.Outbox.Pulls.Add(new PendingPull(prepare, context.Configuration.Placement.Map.Shards[owner.Shard]));
     }
+
+    private bool MayPullIntoReserve(Operation operation) =>
+        operation.DeletesKey || operation.Kind == OperationKind.Finish || (!operation.IsRead && context.Reserve.HasValueBudget);
 
     private void Refuse(KeyState state, ReplyStatus status)
     {

@@ -33,7 +33,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             : SizeInBytes > maxBytes ? Outcome.TooLarge
             : Outcome.Applied;
         if (outcome == Outcome.Applied)
-            return true;
+            return TryReserveSpace();
         Release(removesLocks: false);
         context.TransactionCounters.Conflicts++;
         context.Outbox.Reply(pending.Origin, slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen, outcome));
@@ -64,9 +64,18 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
         Release(removesLocks: !_commit.KeepsLocks);
     }
 
-    /// <summary>Responds that this node has lost the log.</summary>
+    /// <summary>Responds that this node cannot complete the commit.</summary>
     public void Abandon(ReplyStatus status) =>
         context.Outbox.Reply(pending.Origin, slotOwner.Replies.NotExecuted(pending.Request, status));
+
+    private bool TryReserveSpace()
+    {
+        if (context.Reserve.Admit(Writes) is not { } status)
+            return true;
+        Release(removesLocks: false);
+        Abandon(status);
+        return false;
+    }
 
     // Any write since the request arrived fails it, because a retry may have stored its failure.
     private bool TryHoldSlot()

@@ -48,6 +48,7 @@ internal sealed class ProposerContext
         Pages = previous?.Pages ?? new PageThrottle();
         LockWaits = new LockWaitTable(limits);
         DistributedLocks = new DistributedLockQueues(Outbox);
+        Reserve = new ReserveGuard(this);
         HandOvers = new HandOverTable(this);
         ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
@@ -121,6 +122,8 @@ internal sealed class ProposerContext
     public LockWaitTable LockWaits { get; }
 
     public DistributedLockQueues DistributedLocks { get; }
+
+    public ReserveGuard Reserve { get; }
 
     public HandOverTable HandOvers { get; }
 

@@ -381,8 +381,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Loader.Wait(state, pendingOperation);
     }
 
+    // The cost of a write to a full store depends on the record that it replaces.
     private bool CanWriteBlindly(KeyState state, PendingOperation pending) =>
         _ballot.AllowsBlindWrites
+        && !context.Reserve.IsActive
         && context.Rules.Moves.AllowsBlindWrites(Role)
         && context.Rules.KeyCache.CanWriteBlindly(pending.Request, pending.IsFirstAttempt, state.PendingPrepare is not null);
 
@@ -464,6 +466,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return true;
     }
 
+    /// <summary>Replies and returns true if the stores are full and their reserve cannot take a request's write.</summary>
+    public bool TryRejectForSpace(in PendingOperation pending, Record previous, in Decision decision)
+    {
+        if (context.Reserve.Admit(pending, previous, decision) is not { } status)
+            return false;
+        context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, status));
+        return true;
+    }
+
     private void ExecuteWrite(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
         var request = pendingOperation.Request;
@@ -475,6 +486,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         {
             RenewsLock = LockOperations.IsRenewal(request.Key, request.Operation),
         };
+        var mayWrite = decision.Writes || !pendingOperation.IsFirstAttempt;
+        if (mayWrite && TryRejectForSpace(pendingOperation, effective, decision))
+            return;
         if (LockNames.IsLockKey(request.Key.Span))
             decision = context.DistributedLocks.Order(this, pendingOperation, decision, context.NowMs);
         // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record

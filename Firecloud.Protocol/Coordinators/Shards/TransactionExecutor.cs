@@ -22,6 +22,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             Reply(pending, ReplyStatus.DiskFull);
             return;
         }
+        if (owner.TryRejectForSpace(pending, state.Latest!, Unchanged))
+            return;
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
         var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.LatestWallMs };
@@ -106,6 +108,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             Reply(pending, ReplyStatus.NotReady);
             return;
         }
+        if (owner.TryRejectForSpace(pending, latest, Decision.Write(operation.Value, operation.ExpiresAt, false)))
+            return;
         owner.Accept(state, latest.Unlock(owner.NextVersion(), operation), pending, Unchanged);
         if (operation.Step.Writes)
             state.KnownSinceMs = context.NowMs;

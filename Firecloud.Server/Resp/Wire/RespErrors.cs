@@ -79,7 +79,7 @@ internal static class RespErrors
         ),
         (
             "DISKFULL",
-            "Too many members lack disk space or memory. The command was not applied. Reads, deletes and pops still work."
+            "Too many members lack disk space or memory. The command was not applied. Reads and deletes still work, and pops work within a budget."
         ),
         (
             "UNKNOWN",

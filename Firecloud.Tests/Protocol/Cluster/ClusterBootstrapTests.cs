@@ -116,10 +116,11 @@ public class ClusterBootstrapTests
     public void Heartbeat_response_reports_a_full_disk()
     {
         Bootstrap();
-        _nodes[3].SetDiskFull(true);
+        _nodes[3].SetDiskFull(true, new ReserveBudget(1, 2));
         ExchangeHeartbeat(0, 3);
         Assert.Equal((MemberSet.Of(3), MemberSet.Of(3)), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
-        _nodes[3].SetDiskFull(false);
+        Assert.Equal(new ReserveBudget(1, 2), _nodes[0].Budgets[3]);
+        _nodes[3].SetDiskFull(false, ReserveBudget.Unlimited);
         ExchangeHeartbeat(0, 3);
         Assert.Equal((MemberSet.Empty, MemberSet.Empty), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
     }

@@ -42,6 +42,13 @@ public sealed class ReadinessGateTests
         Assert.Equal(isReady ? null : "the description", new ReadinessGate().GetObstacle(status));
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public void Node_with_a_full_disk_is_ready_until_its_reserve_is_exhausted(bool isExhausted)
+    {
+        var status = Status("voting", true) with { Store = new("disk", "/", 0, Full: true, []) { Exhausted = isExhausted } };
+        Assert.Equal(isExhausted, HealthEndpoints.GetReadinessObstacle(status, new ReadinessGate()) is not null);
+    }
+
     [Theory, InlineData(59_999, true), InlineData(60_000, false)]
     public void Node_is_live_until_its_disk_has_been_stalled_for_a_minute(long blockedMs, bool isLive)
     {

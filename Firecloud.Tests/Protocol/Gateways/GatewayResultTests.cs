@@ -198,6 +198,17 @@ public class GatewayResultTests
     }
 
     [Fact]
+    public void Gateway_reports_an_unknown_outcome_when_full_disks_reject_a_retry()
+    {
+        var bench = new GatewayHarness(self: 0);
+        var call = bench.Submit(Make.Put("v"));
+        bench.Reply(bench.TakeSingleRequest(), ReplyStatus.BallotMismatch, ballot: Make.Ballot(1));
+        bench.Reply(bench.TakeSingleRequest(), ReplyStatus.Deposed);
+        bench.Reply(bench.TakeSingleRequest(), ReplyStatus.DiskFull);
+        Assert.Equal(ResultKind.Unknown, GatewayHarness.GetResult(call).Kind);
+    }
+
+    [Fact]
     public void Gateway_refuses_with_DiskFull_and_reports_the_votes_of_members_with_free_space()
     {
         var bench = new GatewayHarness(self: 0);

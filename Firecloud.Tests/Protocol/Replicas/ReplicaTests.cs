@@ -16,7 +16,10 @@ public class ReplicaTests
     private const ulong Boot = 7;
     private static readonly MemberSet AllMembers = [0, 1, 2, 3];
     private static readonly DiskSpaceStatus Full = new(IsFull: true, IsExhausted: false, 0);
-    private static readonly DiskSpaceStatus Exhausted = new(IsFull: true, IsExhausted: true, 0);
+    private static readonly DiskSpaceStatus ReadOnly = new(IsFull: true, IsExhausted: true, 0)
+    {
+        Budget = ReserveBudget.ReadOnly,
+    };
 
     private readonly SimStore _store = new(1, 4, Rules.Protocol) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
     private readonly Replica _replica;
@@ -191,8 +194,8 @@ public class ReplicaTests
         Send(0, ReplicaOperation.Accept);
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
         Sync();
-        _replica.DiskSpace = Exhausted;
-        Send(0, ReplicaOperation.Confirm);
+        _replica.DiskSpace = ReadOnly;
+        Send(0, ReplicaOperation.Accept);
         Assert.False(_replica.HasOutput);
         Send(0, ReplicaOperation.Read);
         Assert.Equal([5ul], CallIds(_replica.Flush().Immediate));

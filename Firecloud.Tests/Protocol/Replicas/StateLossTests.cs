@@ -48,11 +48,11 @@ public class StateLossTests
     [Fact]
     public void Member_still_reports_its_full_disk_in_a_new_epoch()
     {
-        _nodes[1].SetDiskFull(true);
+        _nodes[1].SetDiskFull(true, ReserveBudget.ReadOnly);
         var next = CreateNode(1, CompleteStore(1));
         next.InheritFrom(_nodes[1], unchangedSlots: [0, 1, 2, 3]);
 
-        Assert.True(next.OnHeartbeat(_nodes[0].CreateHeartbeat()).IsDiskFull);
+        Assert.True(next.OnHeartbeat(_nodes[0].CreateHeartbeat()) is { IsDiskFull: true, Budget.IsReadOnly: true });
     }
 
     [Fact]

@@ -141,17 +141,26 @@ public sealed class TransactionProtocolTests
     {
         Key[] absent = [new("absent-1"), new("absent-2")];
         _cluster.FailMember(3);
-        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3]));
+        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], ReserveBudget.AllUnlimited));
 
         Assert.Equal(RefusalCode.DiskFull, Run(absent, Make.Put("new"))?.Reason);
         Assert.DoesNotContain(_cluster.Stores[0].GetRange(KeyInterval.All, false, 100), row => absent.Contains(row.Key));
         Assert.Equal(ResultKind.Done, Run(Keys, Operation.Delete())?.Kind);
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public void Abandoned_locks_are_resolved_although_the_reserve_has_no_budget(bool hasCommitted)
+    {
+        RunUntilClientStops(hasCommitted);
+        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], new ReserveBudget[4]));
+
+        Assert.All(ReadAll(), value => Assert.Equal(hasCommitted ? "new" : "old", value));
+    }
+
     [Fact]
     public void Full_disks_refuse_only_a_transaction_that_stores_values()
     {
-        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3]));
+        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], ReserveBudget.AllUnlimited));
 
         Assert.Equal(RefusalCode.DiskFull, Run(Keys, Make.Put("new"))?.Reason);
         Assert.Equal(["old", "old", "old"], ReadAll());

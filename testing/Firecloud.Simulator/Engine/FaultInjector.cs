@@ -361,9 +361,12 @@ internal sealed class FaultInjector
 
     private void FillDisk(SimNode node)
     {
+        ReserveBudget[] budgets = [ReserveBudget.ReadOnly, default, new(0, 1 << 20), new(4096, 8192), new(1 << 20, 1 << 20)];
+        var budget = budgets[_random.Next(budgets.Length)];
+        var isExhausted = budget.IsReadOnly || (budget.IsSpent && _random.OneIn(2));
         node.DiskSpace = node.DiskSpace.IsFull
             ? DiskSpaceStatus.NoDisk
-            : new DiskSpaceStatus(true, IsExhausted: _random.OneIn(3), 0);
+            : new DiskSpaceStatus(true, isExhausted, 0) { Budget = budget };
         if (node.IsUp)
             node.SetFullDiskMembers(_simulation.GetFullDiskMembers(node));
         ScheduleViewUpdates();

@@ -77,6 +77,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     /// <summary>Gets the members whose disks this node considers full.</summary>
     public MemberSet FullDiskMembers { get; private set; }
 
+    /// <summary>Gets the reserve budgets that this node knows, indexed by member.</summary>
+    public IReadOnlyList<ReserveBudget> Budgets { get; private set; } = ReserveBudget.AllUnlimited;
+
     /// <summary>
     /// Gets the node's monotonic clock, in milliseconds. Each node's clock has a different offset, to expose code that compares
     /// the monotonic clocks of different nodes.
@@ -449,7 +452,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public void SetFullDiskMembers(MemberSet members)
     {
         FullDiskMembers = members;
-        Coordinator!.SetDiskFullMembers(members);
+        Budgets = members.IsEmpty ? ReserveBudget.AllUnlimited : simulation.GetBudgets(this);
+        Coordinator!.SetDiskFullMembers(members, Budgets);
         _replica.SetView(ClockMs);
     }
 

@@ -122,7 +122,11 @@ internal sealed class SimReplica
             : _node.RecoversLostState ? NodeState.Recovering
             : NodeState.Waiting;
         _replica.SetView(
-            new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers) { ClusterId = ClusterId },
+            new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers)
+            {
+                ClusterId = ClusterId,
+                Budgets = _node.Budgets,
+            },
             clockMs
         );
         Flush();

@@ -302,6 +302,18 @@ internal sealed partial class Simulation
     /// <summary>Returns the members in the node's configuration whose disks are full.</summary>
     public MemberSet GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
 
+    /// <summary>Returns the reserve budgets of the members in the node's configuration.</summary>
+    public ReserveBudget[] GetBudgets(SimNode node)
+    {
+        ReserveBudget[] budgets = [.. ReserveBudget.AllUnlimited];
+        foreach (var other in Nodes)
+        {
+            foreach (var slot in Group.GetSlots(node.Configuration, n => n == other))
+                budgets[slot] = other.DiskSpace.Budget;
+        }
+        return budgets;
+    }
+
     /// <summary>
     /// Gets a value indicating whether the healthy nodes still form a quorum. The value can become false if a membership change
     /// completes after the simulator has stopped injecting faults.

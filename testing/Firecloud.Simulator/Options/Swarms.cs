@@ -157,8 +157,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and an
-    /// exhausted disk rejects all writes.
+    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and a
+    /// read-only one rejects all writes.
     /// </summary>
     public static Swarm FullDisks { get; } =
         new("full-disks", (options, r) =>

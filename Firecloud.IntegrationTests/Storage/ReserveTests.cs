@@ -1,0 +1,151 @@
+using Firecloud.Client;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Storage;
+
+/// <summary>Tests that reads and deletes work whatever clients have sent to a full cluster.</summary>
+public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
+{
+    private const int MemoryLimitBytes = 5 << 20;
+    private const int MemoryReserveBytes = 6 << 20;
+    private const int Clients = 8;
+    private const string Settings = """
+        firecloud.resp.listen = "127.0.0.1:0"
+        firecloud.storage.memory-limit = 5 MiB
+        firecloud.advanced.storage.write-buffer = 1 MiB
+        firecloud.advanced.storage.reserve = 12 MiB
+        """;
+
+    private readonly string _root = Directory.CreateTempSubdirectory("firecloud-").FullName;
+    private readonly List<SmallDisk> _disks = [];
+    private InProcessCluster _cluster = null!;
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async Task DisposeAsync()
+    {
+        if (_cluster is not null)
+            await _cluster.DisposeAsync();
+        _disks.ForEach(disk => disk.Dispose());
+        Directory.Delete(_root);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public Task Random_requests_cannot_use_up_the_reserve_in_memory() => RunWorkloadAsync(onDisk: false, [1], seed: 1, steps: 50);
+
+    [ConditionalFact(Needs.Mount), Trait("Category", "Extended")]
+    public Task Random_requests_cannot_use_up_the_reserve_on_disk() => RunWorkloadAsync(onDisk: true, [1], seed: 1, steps: 50);
+
+    [ConditionalTheory(Needs.Mount), Trait("Category", "Soak"), InlineData(false), InlineData(true)]
+    public Task Random_requests_cannot_use_up_the_reserves_of_a_cluster(bool onDisk) =>
+        RunWorkloadAsync(onDisk, [2, 1, 1, 1], Random.Shared.Next(), steps: 200);
+
+    [ConditionalFact(Needs.Mount), Trait("Category", "Extended")]
+    public async Task Expire_commands_cannot_use_up_the_reserve_on_disk()
+    {
+        const int Keys = 500;
+        await StartFullAsync(onDisk: true, [1], Keys);
+        await using var redis = await _cluster.ConnectAsync();
+
+        // The skipped keys keep every blob file alive.
+        foreach (var i in Enumerable.Range(0, Keys).Where(i => i % 10 != 0))
+            Assert.Matches(i == 1 ? "^:1" : "^(:1|-DISKFULL )", await redis.ExecuteAsync("EXPIRE", $"key-{i}", "3600"));
+
+        await AssertReserveRemainsAsync();
+        await AssertReadsAndDeletesAsync(firstKey: 0);
+    }
+
+    [ConditionalFact(Needs.Mount), Trait("Category", "Extended")]
+    public async Task Node_serves_reads_when_another_program_has_taken_its_reserve()
+    {
+        await StartFullAsync(onDisk: true, [1]);
+        _disks[0].FillAllBut(0);
+        await _cluster.UntilAsync(0, status => status.Store!.Exhausted);
+        await using (var redis = await _cluster.ConnectAsync())
+            Assert.DoesNotMatch("^-", await redis.ExecuteAsync("MGET", "key-0", "key-1"));
+
+        _disks[0].FillAllBut(1800 << 10);
+        await RestartAsync();
+
+        await AssertReadsAndDeletesAsync(firstKey: 0);
+    }
+
+    private async Task RunWorkloadAsync(bool onDisk, int[] votes, int seed, int steps)
+    {
+        output.WriteLine($"Seed: {seed}");
+        await StartFullAsync(onDisk, votes);
+        await using (var client = await FirecloudClient.ConnectAsync(_cluster.GetEndpoint(0)))
+            await Task.WhenAll(Enumerable.Range(0, Clients).Select(index => RunClientAsync(client, index)));
+
+        await AssertReserveRemainsAsync();
+        await AssertReadsAndDeletesAsync(firstKey: 0);
+        if (!onDisk && votes.Length == 1)
+            return;
+        await RestartAsync();
+        await AssertReadsAndDeletesAsync(firstKey: 50);
+
+        async Task RunClientAsync(FirecloudClient client, int index)
+        {
+            await using var redis = await _cluster.ConnectAsync(index % votes.Length);
+            var workload = new ReserveWorkload(new Random(seed ^ index), redis, client);
+            for (var i = 0; i < steps; i++)
+                await workload.RunStepAsync();
+        }
+    }
+
+    private async Task StartFullAsync(bool onDisk, int[] votes, int keys = ReserveWorkload.KeyCount)
+    {
+        if (onDisk)
+            _disks.AddRange(votes.Select((_, node) => new SmallDisk(48, Path.Combine(_root, $"node-{node}"))));
+        _cluster = await InProcessCluster.StartAsync(votes, Settings, directory: onDisk ? _root : null);
+        foreach (var node in _cluster.RunningNodes)
+            await _cluster.StartRespServerAsync(node);
+        await using var redis = await _cluster.ConnectAsync();
+        var random = new Random(0);
+        await redis.ExecuteAsync(["RPUSH", "list", .. Enumerable.Range(0, 3000).Select(i => $"{i:D100}")]);
+        for (var i = 0; i < keys; i++)
+            Assert.Equal(ResultKind.Done, (await _cluster.PutAsync(0, $"key-{i}", ReserveWorkload.CreateText(random))).Kind);
+        if (!onDisk)
+            await _cluster.PutAsync(0, "filler", new string('v', 1 << 20));
+        _disks.ForEach(disk => disk.FillAllBut(1500 << 10));
+        foreach (var node in _cluster.RunningNodes)
+            await _cluster.UntilAsync(node, status => status.Members.All(member => member.Full));
+    }
+
+    private async Task RestartAsync()
+    {
+        await _cluster.CrashAsync(0);
+        _cluster.StartNode(0);
+        await _cluster.UntilAsync(0, status => status.Serving && status.Members.All(member => member.Voting));
+        await _cluster.StartRespServerAsync(0);
+    }
+
+    private async Task AssertReserveRemainsAsync()
+    {
+        foreach (var node in _cluster.RunningNodes)
+        {
+            var store = (await _cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(5))).Store!;
+            output.WriteLine($"{store}");
+            Assert.False(store.Exhausted);
+            if (!_cluster.IsOnDisk)
+                Assert.InRange(store.SizeBytes, MemoryLimitBytes, MemoryLimitBytes + MemoryReserveBytes + (1 << 20));
+        }
+    }
+
+    private async Task AssertReadsAndDeletesAsync(int firstKey)
+    {
+        foreach (var node in _cluster.RunningNodes)
+        {
+            await using var redis = await _cluster.ConnectAsync(node);
+            string[] keys = [.. Enumerable.Range(firstKey + (3 * node), 3).Select(i => $"key-{i}")];
+            Assert.DoesNotMatch("^-", await redis.ExecuteAsync("GET", keys[0]));
+            Assert.DoesNotMatch("^-", await redis.ExecuteAsync("LRANGE", "list", "0", "9"));
+            Assert.Equal(":1", await redis.ExecuteAsync("DEL", keys[0]));
+            Assert.Equal(":2", await redis.ExecuteAsync(["DEL", .. keys]));
+            Assert.Matches("^:", await redis.ExecuteAsync("DEL", "list"));
+        }
+    }
+}
