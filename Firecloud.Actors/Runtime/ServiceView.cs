@@ -59,6 +59,9 @@ internal sealed class ServiceView
     /// <summary>Gets a value indicating whether this node is part of the <see cref="Departure"/>.</summary>
     public bool IsLeaving { get; private init; }
 
+    /// <summary>Gets a value indicating whether this node is leaving because it shuts down.</summary>
+    public bool IsStopping { get; private init; }
+
     // The index of the current or most recent primary.
     private int? LastPrimary { get; init; }
 
@@ -107,6 +110,7 @@ internal sealed class ServiceView
             HasLostPrimary = primary is null && LastPrimary is { } last && !available.Contains(last),
             Departure = leaving.IsEmpty ? null : UpdateDeparture(leaving, nowMs),
             IsLeaving = leaving.Contains(self),
+            IsStopping = stopping.Contains(self),
             IsPreferred = preferred == self,
             IsTarget = target == self,
             TargetAddress = listeners[target].Server is { Length: > 0 } server ? server : null,

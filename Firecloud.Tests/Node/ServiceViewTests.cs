@@ -1,5 +1,4 @@
 using Firecloud.Actors.Runtime;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

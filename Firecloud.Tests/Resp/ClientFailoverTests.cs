@@ -1,6 +1,9 @@
+using System.Diagnostics;
 using System.Net;
 using Akka.Actor;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Wire;
 using Firecloud.Server;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
@@ -133,6 +136,24 @@ public sealed class ClientFailoverTests
     }
 
     [Fact, Trait("Category", "Extended")]
+    public async Task Demoted_node_closes_a_connection_with_the_response_that_completes_its_transaction()
+    {
+        await using var cluster = await Cluster.StartAsync();
+        await using RespTestClient client = await cluster.ConnectAsync(1),
+            probe = await cluster.ConnectAsync(1);
+        await client.ExecuteAsync("MULTI");
+
+        // The announcement demotes the node, and its servers keep running.
+        cluster.Nodes.System(1).ActorSelection($"/user/{ActorNames.Node}").Tell(new AnnounceShutdown());
+        for (var clock = Stopwatch.StartNew(); await probe.PipelineAsync(["PING"]) is ["+PONG"]; await DelayAsync(clock.Elapsed))
+            Assert.True(clock.Elapsed.TotalSeconds < 30, "The connection is still open.");
+
+        Assert.Equal("+QUEUED", await client.ExecuteAsync("INCR", "counter"));
+        Assert.Equal("[:1]", await client.ExecuteAsync("EXEC"));
+        Assert.Null(await client.ReadAsync());
+    }
+
+    [Fact, Trait("Category", "Extended")]
     public async Task Stop_changes_the_reported_roles_only_for_StackExchange_clients_that_use_Sentinel()
     {
         await using var cluster = await Cluster.StartAsync();
@@ -154,6 +175,8 @@ public sealed class ClientFailoverTests
         Assert.Matches("message.*MasterChanged", await subscriber.ReadAsync());
         Assert.Equal([1], await FindReplicasAsync());
         Assert.Equal([0], await FindReplicasAsync());
+        await using (var late = await ConnectAsync(0, "SE.Redis", "PING"))
+            Assert.Null(await late.ReadAsync());
         foreach (var client in clients.Append(subscriber))
             client.Socket.Close();
         await stop;

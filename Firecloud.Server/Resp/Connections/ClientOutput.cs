@@ -31,6 +31,9 @@ internal sealed class ClientOutput(
 
     private long _unflushedBytes;
 
+    /// <summary>True while a flush waits for the client to read.</summary>
+    public bool IsStalled { get; private set; }
+
     /// <summary>Flushes the output if it has reached <see cref="RespWriter.FlushThresholdBytes"/>.</summary>
     /// <exception cref="OperationCanceledException">The client has disconnected, stopped reading or was evicted.</exception>
     public ValueTask FlushIfFullAsync() =>
@@ -74,7 +77,10 @@ internal sealed class ClientOutput(
     private async Task<FlushResult> ReadAheadIfStalledAsync(Task<FlushResult> flush)
     {
         await ((Task)flush).WaitAsync(ReadAheadDelay).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return await reader.ReadAheadDuringAsync(flush);
+        IsStalled = true;
+        var result = await reader.ReadAheadDuringAsync(flush);
+        IsStalled = false;
+        return result;
     }
 
     private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)

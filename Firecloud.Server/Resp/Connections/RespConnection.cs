@@ -93,6 +93,9 @@ internal sealed class RespConnection : IClientContext
     /// <summary>True if a command may take effect or may have an unsent response, or if a pipeline is incomplete.</summary>
     public bool IsBusy => _isBusy;
 
+    /// <summary>True if the connection is waiting for its client to send or to read.</summary>
+    public bool IsDelayedByClient => IsWaiting || _output.IsStalled;
+
     public bool HasInputEnded => _input.HasEnded || _context.ConnectionClosed.IsCancellationRequested;
 
     public bool IsDraining => _isDraining;

@@ -17,7 +17,6 @@ using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -268,7 +267,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     public async Task ServeAsync(ConnectionContext context, bool isSentinel = false)
     {
         // Send no error, because some clients try the next node only after a connection has failed.
-        if (Switchover.IsClosing)
+        if (Switchover.IsClosing && !isSentinel)
             return;
         var session = new RespSession(Time)
         {
@@ -445,9 +444,11 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
-            new TlsListener(tls, TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs), text =>
-                Warnings.LogWarning(310, text)
-            ).AddTo(listen);
+        {
+            var timeout = TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs);
+            new TlsListener(tls, timeout, text => Warnings.LogWarning(310, text)).AddTo(listen);
+            listen.Use(next => context => TlsTransport.RunAsync(context, next));
+        }
         listen.Run(context => ServeAsync(context, isSentinel));
     }
 }

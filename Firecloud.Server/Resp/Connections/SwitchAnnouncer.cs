@@ -26,7 +26,10 @@ internal sealed class SwitchAnnouncer(RespServer server)
             if (announced is not null && view.PrimaryAddress is { } primary && primary != announced)
                 Announce(announced, primary);
             if (view.IsLeaving && !wasLeaving)
+            {
                 _ = RequestRoleChecksAsync(stopping);
+                _ = server.Switchover.ShedClientsAsync(stopping);
+            }
             announced = view.PrimaryAddress ?? announced;
             wasLeaving = view.IsLeaving;
             await view.Replaced.WaitAsync(stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>
-/// Claims and releases the role of the primary, and moves the clients of a stopping node to another node. See "Switchover" in
+/// Claims and releases the role of the primary, and moves the clients of a leaving node to another node. See "Switchover" in
 /// docs/internals/protocol.md.
 /// </summary>
 /// <param name="server">The local server.</param>
@@ -20,10 +20,16 @@ internal sealed class Switchover(RespServer server)
     // The time that each step of a pause may take in addition to the measured round trips.
     private static readonly TimeSpan StepAllowance = TimeSpan.FromMilliseconds(400);
 
-    // The deadlines of a stop are measured from its start, and leave the coordinator one second of NodeDrain's timeout.
-    private static readonly TimeSpan ServingDeadline = TimeSpan.FromSeconds(4.5);
-    private static readonly TimeSpan ClosingDeadline = TimeSpan.FromSeconds(6.5);
+    private static readonly TimeSpan SlowCommandTimeout = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan MaxPauseExtension = TimeSpan.FromSeconds(1.5);
+
+    // The time for which a leaving node lets its clients follow Sentinel before it closes their connections.
+    private static readonly TimeSpan FollowPeriod = TimeSpan.FromSeconds(2.5);
     private static readonly TimeSpan LastResponseTimeout = TimeSpan.FromSeconds(1);
+
+    // The deadlines of a stop are measured from its start, and leave the coordinator one second of NodeDrain's timeout.
+    private static readonly TimeSpan ServingDeadline = TimeSpan.FromSeconds(5.5);
+    private static readonly TimeSpan ClosingDeadline = TimeSpan.FromSeconds(6.5);
 
     private readonly Stopwatch _stopTime = new();
     private volatile ClientPause? _pause;
@@ -32,7 +38,7 @@ internal sealed class Switchover(RespServer server)
     /// <summary>Gets the pause that is in progress, or null.</summary>
     public ClientPause? Pause => _pause;
 
-    /// <summary>Gets a value indicating whether the server is closing its connections and accepts no new ones.</summary>
+    /// <summary>Gets a value indicating whether the Redis listener is closing its connections and accepts no new ones.</summary>
     public bool IsClosing => _isClosing;
 
     private ServiceView View => server.Node.Service;
@@ -63,14 +69,27 @@ internal sealed class Switchover(RespServer server)
     public async Task MoveClientsAsync()
     {
         _stopTime.Start();
-        if (server.SentinelAddress is not null)
-            await PollAsync(IsFinished, ServingDeadline);
+        var hasSentinel = server.SentinelAddress is not null;
+        if (hasSentinel)
+            await PollAsync(IsFinished, FollowPeriod);
         _isClosing = true;
-        foreach (var client in DataClients)
-            client.DrainAfterNextResponse();
+        DrainAfterNextResponse();
         await PollAsync(IsFinished, LastResponseTimeout);
+        await PollAsync(() => IsFinished() || !DataClients.Any(NeedsTime), ServingDeadline - _stopTime.Elapsed);
+
+        bool NeedsTime(RespConnection client) =>
+            client.IsBusy || (hasSentinel && (client.Session.IsBlocked || client.Session.IsStackExchange));
 
         bool IsFinished() => !View.IsOtherPreferred || !DataClients.Any();
+    }
+
+    /// <summary>Makes the clients that ignore announcements reconnect, if this node remains demoted.</summary>
+    public async Task ShedClientsAsync(CancellationToken stopping)
+    {
+        await Task.Delay(FollowPeriod, stopping);
+        await WaitForViewAsync(view => !view.IsLeaving || !view.IsTarget, stopping);
+        if (View.IsLeaving)
+            DrainAfterNextResponse();
     }
 
     /// <summary>Refuses new clients, and waits until each connection has delivered its responses and has closed.</summary>
@@ -88,6 +107,13 @@ internal sealed class Switchover(RespServer server)
         var startedAt = Stopwatch.GetTimestamp();
         while (!isDone() && Stopwatch.GetElapsedTime(startedAt) < timeout)
             await Task.Delay(PollInterval);
+    }
+
+    // StackExchange.Redis would fail the commands behind that response, so ReportedRole moves it instead.
+    private void DrainAfterNextResponse()
+    {
+        foreach (var client in DataClients.Where(client => !client.Session.IsStackExchange))
+            client.DrainAfterNextResponse();
     }
 
     private async Task DrainAsync(IEnumerable<RespConnection> clients)
@@ -142,12 +168,15 @@ internal sealed class Switchover(RespServer server)
         _pause = new ClientPause();
         try
         {
-            await WaitForCommandsAsync(stepTimeout);
+            var startedAt = Stopwatch.GetTimestamp();
+            await WaitWhileAnyAsync(client => client.IsBusy, stepTimeout);
             _pause.SplitsPipelines = true;
-            await WaitForCommandsAsync(stepTimeout);
+            await WaitWhileAnyAsync(client => client is { IsBusy: true, IsDelayedByClient: false }, SlowCommandTimeout);
             server.Node.Advertise(listeners);
             await PollAsync(() => View.PrimaryAddress is { } primary && primary != listeners.Server, stepTimeout);
-            await Task.Delay(stepTimeout, stopping);
+            // Whatever has delayed these steps is likely to delay the announcement and the clients too.
+            var elapsed = Stopwatch.GetElapsedTime(startedAt);
+            await Task.Delay(stepTimeout + (elapsed < MaxPauseExtension ? elapsed : MaxPauseExtension), stopping);
         }
         finally
         {
@@ -157,10 +186,10 @@ internal sealed class Switchover(RespServer server)
 
     private void EndPause() => Interlocked.Exchange(ref _pause, null)!.End();
 
-    private Task WaitForCommandsAsync(TimeSpan timeout)
+    private Task WaitWhileAnyAsync(Func<RespConnection, bool> isBusy, TimeSpan timeout)
     {
         // A connection marks itself as busy and then checks for a pause. This barrier saves it a fence in each batch.
         Interlocked.MemoryBarrierProcessWide();
-        return PollAsync(() => !DataClients.Any(client => client.IsBusy), timeout);
+        return PollAsync(() => !DataClients.Any(isBusy), timeout);
     }
 }

@@ -43,7 +43,10 @@ internal sealed class ReportedRole
     public async Task<string> GetAsync(CommandCall call)
     {
         var view = call.Server.Node.Service;
-        _isMovable = !_isDirect && call.Session.Library.StartsWith("SE.Redis", StringComparison.Ordinal);
+        _isMovable = !_isDirect && call.Session.IsStackExchange;
+        // A client that completed its handshake now would select this node, and could not be moved in time.
+        if (_isMovable && view.IsStopping && call.Session.ConnectedMs > view.Departure!.SinceMs)
+            call.Client.Close();
         var wasReplica = _isReplica;
         _isReplica = _isMovable && ShouldReportReplica(view, call.Session) && (wasReplica || UsesSentinel(call));
         _lastCheckedDeparture = view.Departure;

@@ -45,6 +45,9 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The name of the client library, as set with CLIENT SETINFO.</summary>
     public string Library { get; set; } = "";
 
+    /// <summary>True if the client library is StackExchange.Redis.</summary>
+    public bool IsStackExchange => Library.StartsWith("SE.Redis", StringComparison.Ordinal);
+
     /// <summary>The version of the client library, as set with CLIENT SETINFO.</summary>
     public string LibraryVersion { get; set; } = "";
 
