@@ -182,7 +182,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (_result is not null)
                 yield break;
             key.Reset(state);
-            foreach (var phase in Evaluate([key]))
+            foreach (var phase in Evaluate([key], isChecked: true))
                 yield return phase;
             if (_mustRunAlone)
                 yield break;
@@ -252,8 +252,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     continue;
                 evaluations++;
                 Workspace.WantsHints = evaluations > MaxEvaluationsWithoutHints;
-                foreach (var phase in Evaluate(transaction.Keys))
+                foreach (var phase in Evaluate(transaction.Keys, transaction.IsChecked))
                     yield return phase;
+                // A refused command may have used up a time limit, so its next evaluation must be the last.
+                transaction.NeedsSnapshot |= _batch.Exists(entry => entry.Command.Abort is { Kind: ResultKind.Refused });
                 transaction.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
                 transaction.IsBatch = _batch.Count > 1;
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
@@ -273,7 +275,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     }
 
     // Evaluates the batch in order. Commands that exceed the transaction's limits are left for the next transaction.
-    private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys)
+    private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys, bool isChecked)
     {
         Workspace.Reset(keys);
         _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
@@ -308,8 +310,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 Workspace.Undo();
             pipeline.IsDeferred = command.IsDeferred;
             command.HasWrites = Workspace.HasWrites;
-            // Make the refusal final, so that retries skip the command, unless it ran on guessed values that may be wrong.
-            if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && !Workspace.HasGuesses)
+            // Make the refusal final, so that retries skip the command, unless it ran on a state that may never have existed.
+            if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && isChecked && !Workspace.HasGuesses)
                 command.Result = command.Abort;
         }
         if (count == _batch.Count || _mustRunAlone)

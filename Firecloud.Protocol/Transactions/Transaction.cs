@@ -42,7 +42,6 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // The state of the current attempt.
     private readonly List<TransactionPart> _parts = new(1);
     private bool _hasGrown;
-    private bool _isChecked;
     private OperationResult? _uncheckedResult;
     private long _evaluationStartMs;
     private Dictionary<Key, OperationResult>? _unavailable;
@@ -68,10 +67,13 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     }
 
     /// <summary>
-    /// Gets a value indicating whether the evaluation must see a consistent state. Otherwise, the state may be validated only
-    /// afterwards, which saves a round trip.
+    /// Gets or sets a value indicating whether the next evaluation must see a consistent state. Otherwise, the state may be
+    /// validated only afterwards, which saves a round trip.
     /// </summary>
-    public bool NeedsSnapshot { get; init; }
+    public bool NeedsSnapshot { get; set; }
+
+    /// <summary>Gets a value indicating whether the state that the current evaluation sees has been validated.</summary>
+    public bool IsChecked { get; private set; }
 
     /// <summary>Gets or sets a value indicating whether the locks must still be held when the result is available.</summary>
     public bool KeepsLocks { get; set; }
@@ -113,7 +115,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <remarks>A result other than a refusal takes effect only after the keys have been checked.</remarks>
     public void Abort(in OperationResult result)
     {
-        if (_isChecked || result.Kind == ResultKind.Refused)
+        if (IsChecked || result.Kind == ResultKind.Refused)
             Result = result;
         else
             _uncheckedResult = result;
@@ -242,7 +244,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 yield return Phase.Evaluation;
         } while (_hasGrown && _uncheckedResult is null && TryContinue());
         var commitValidates = _uncheckedResult is null && _keys.Exists(key => key.HasChanges);
-        if (!HasFailed && Result is null && !_isChecked && !commitValidates)
+        if (!HasFailed && Result is null && !IsChecked && !commitValidates)
         {
             foreach (var phase in Check([.. _keys.Where(key => key.IsAcquired)]))
                 yield return phase;
@@ -312,9 +314,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             && (_parts.Count > 1 || _keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: false }))
         )
             StopSpeculating();
-        _isChecked = !UsesLog || NeedsSnapshot;
+        IsChecked = !UsesLog || NeedsSnapshot;
         // A transaction on one key takes effect at its replicated lock, and so needs no check.
-        if (HasFailed || !_isChecked || all is [{ MayBeLocked: true, Read.IsSpeculative: false }])
+        if (HasFailed || !IsChecked || all is [{ MayBeLocked: true, Read.IsSpeculative: false }])
             yield break;
         foreach (var phase in Check(all))
             yield return phase;

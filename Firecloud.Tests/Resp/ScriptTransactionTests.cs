@@ -22,6 +22,43 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         Assert.Equal(Enumerable.Range(1, 180), responses.Select(ParseInteger).Order());
     }
 
+    [Fact]
+    public async Task Script_that_follows_a_changing_pointer_never_fails_on_a_state_that_did_not_exist()
+    {
+        var head = NewKey();
+        // The error arises only after the missing node has been read, so it does not depend on a guess.
+        var follow = $"""
+            redis.call('INCR', KEYS[1])
+            local node = redis.call('GET', '{head}')
+            if not node then return end
+            local target = redis.call('GET', node)
+            return redis.call('GET', '{head}target') and redis.call('GET', target or '')
+            """;
+        // The reads cross the network, so that the writer can commit between them.
+        await using var reader = await fixture.ConnectAsync(node: 1);
+        await using var writer = await fixture.ConnectAsync();
+        await writer.ExecuteAsync("MSET", head, $"{head}0", $"{head}0", $"{head}target", $"{head}target", "value");
+
+        var reading = FollowAsync();
+        for (var node = 1; !reading.IsCompleted; node++)
+        {
+            var next = $"{head}{node}";
+            await writer.PipelineAsync(
+                ["MULTI"],
+                ["MSET", head, next, next, $"{head}target"],
+                ["DEL", $"{head}{node - 1}"],
+                ["EXEC"]
+            );
+        }
+        await reading;
+
+        async Task FollowAsync()
+        {
+            for (var i = 0; i < 60; i++)
+                Assert.Equal("\"value\"", await reader.EvalAsync(follow, $"{head}runs"));
+        }
+    }
+
     [Theory]
     [InlineData("2")]
     [InlineData("1")]
