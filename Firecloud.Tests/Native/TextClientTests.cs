@@ -165,6 +165,9 @@ public sealed class TextClientTests : IDisposable
         foreach (var server in _servers)
             server.Response = "OK [ID] [spoofed]\nOK [ID] [valid]";
         Assert.Equal("valid", Get(CreateClient()));
+        // Wait for the responses to retransmissions, which still need the socket of the unknown server.
+        foreach (var server in _servers)
+            _ = server.Received;
     }
 
     [Fact]
