@@ -189,8 +189,6 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         ReadConfiguration(
             (newest, version) =>
             {
-                if (newest is not null)
-                    PublishIfNewer(newest);
                 if (newest is null || change(newest) is not { } next)
                     onCompleted(false);
                 else if (ReferenceEquals(next, newest))
@@ -214,21 +212,17 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             (newest, version) =>
             {
                 _isRequestInFlight = false;
-                if (newest is not null && !PublishIfNewer(newest) && IsPreferredMember)
+                // A newer record must be installed first, because the step from epoch N to N + 1 must be committed in epoch N.
+                if (newest is not null && !newest.IsNewerThan(_record) && IsPreferredMember)
                     ExecuteNextStep(newest, version);
             }
         );
     }
 
-    // Returns true if the committed record is newer than the installed one, and queues it for installation. The node must install
-    // it before planning the next step, because the step from epoch N to N + 1 must be committed in epoch N.
-    private bool PublishIfNewer(ConfigurationRecord newest)
+    private void PublishIfNewer(ConfigurationRecord newest)
     {
-        if (!newest.IsNewerThan(_record))
-            return false;
-        if (newest.IsNewerThan(PendingUpdate))
+        if (newest.IsNewerThan(LatestRecord))
             PendingUpdate = newest;
-        return true;
     }
 
     private void ExecuteNextStep(ConfigurationRecord newest, RecordVersion version)
@@ -281,10 +275,11 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     private void ReadConfiguration(Action<ConfigurationRecord?, RecordVersion> onCompleted) =>
         SubmitRequest(Operation.Get, default, result =>
         {
-            if (result.Kind != ResultKind.Done)
-                onCompleted(null, default);
-            else
-                onCompleted(SelectNewestRecord(result.Value), result.Version);
+            var newest = result.Kind == ResultKind.Done ? SelectNewestRecord(result.Value) : null;
+            // The member that committed the record may have failed before it could publish it.
+            if (newest is not null)
+                PublishIfNewer(newest);
+            onCompleted(newest, result.Version);
         });
 
     private ConfigurationRecord SelectNewestRecord(byte[]? storedBytes) =>

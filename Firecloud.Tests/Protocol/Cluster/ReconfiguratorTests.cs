@@ -33,6 +33,22 @@ public class ReconfiguratorTests
     }
 
     [Fact]
+    public void Repeated_command_publishes_the_change_of_a_member_that_crashed_after_committing_it()
+    {
+        var cluster = new Cluster { CrashAfterRequests = 2, IsLastRequestApplied = true };
+        var command = new MemberRequest(MembershipCommand.MoveMaster, "c:1", "");
+        cluster.SubmitCommand(0, command);
+        cluster.RespondToAll(0);
+        cluster.RespondToAll(0);
+        Assert.False(cluster.Installed.IsChangeInProgress);
+
+        cluster.SubmitCommand(1, command);
+        cluster.RespondToAll(1);
+
+        Assert.True(cluster.Installed.IsChangeInProgress);
+    }
+
+    [Fact]
     public void Reconfigurator_applies_only_one_of_two_concurrent_commands()
     {
         var cluster = new Cluster();
