@@ -10,12 +10,14 @@ usage: scripts/sim.sh --seed N [--log]            replay one run (--log prints e
        scripts/sim.sh --runs N [--first SEED]     simulate N runs with consecutive seeds starting at SEED (default: a new seed)
        scripts/sim.sh --minutes M [--first SEED]  simulate new runs for M minutes
        scripts/sim.sh --measure N                 measure how many of N schedules it takes to detect each mutant
+       scripts/sim.sh --measure N --commit-log    measure only the mutants of the commit log
        scripts/sim.sh --update                    update the seeds that detect the mutants, and the generated reference page
        scripts/sim.sh --traces N                  print a hash of the events of the first N seeds of every swarm
        scripts/sim.sh --scale CELLS               grow a cluster to CELLS cells, and print its balance and messages per operation
        scripts/sim.sh --model-check [SCOPE …]         model-check all schedules of small scopes (see --model-check --help)
 All forms except --update, --traces and --scale accept --mutant NAME, which runs a mutant that disables one protocol rule.
 --seed, --runs and --minutes accept --swarm NAME, which selects one kind of run configuration (default: all in turn).
+With --measure, --swarm replaces the swarm that each mutant prefers.
 TEXT
 }
 
@@ -25,7 +27,7 @@ usage_error() {
     exit 2
 }
 
-mode="" log=0 arguments=()
+mode="" log=0 commit_log=0 arguments=()
 # The model checker validates its own arguments.
 if [ "${1:-}" = --model-check ]; then mode=--model-check arguments=("$@"); set --; fi
 if [ "$*" = --update ]; then mode=--update arguments=("$@"); set --; fi
@@ -34,6 +36,7 @@ while [ $# -gt 0 ]; do
         -h|--help) usage; exit 0 ;;
         --update) usage_error "--update cannot be combined with other arguments." ;;
         --log) log=1; arguments+=("$1"); shift ;;
+        --commit-log) commit_log=1; arguments+=("$1"); shift ;;
         --seed|--runs|--minutes|--measure|--traces|--scale|--first|--mutant|--swarm)
             [ $# -ge 2 ] || usage_error "$1 requires a value."
             case "$1" in
@@ -53,6 +56,7 @@ while [ $# -gt 0 ]; do
 done
 [ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure, --update, --traces, --scale or --model-check."
 [ "$log" = 0 ] || [ "$mode" = --seed ] || usage_error "--log requires --seed, because it prints the events of a single run."
+[ "$commit_log" = 0 ] || [ "$mode" = --measure ] || usage_error "--commit-log requires --measure."
 
 build=$(dotnet build testing/Firecloud.Simulator -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 # Runs are short and allocate mostly short-lived objects, so a large generation 0 reduces the run time by a third.

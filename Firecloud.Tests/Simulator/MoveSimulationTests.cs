@@ -35,6 +35,30 @@ public sealed class MoveSimulationTests
         Assert.InRange(losses, Runs / 4, int.MaxValue);
     }
 
+    [Theory, InlineData(0), InlineData(2)]
+    public void Idle_node_or_client_records_the_current_time_when_another_cell_becomes_unreachable(int endpoint)
+    {
+        const int IdleMs = 10_000;
+        int[] votes = [1];
+        var cells = new CellOptions { Votes = [votes, votes], DrainsLastCell = true };
+        var simulation = new Simulation(
+            0,
+            new SimOptions
+            {
+                Shards = 2,
+                Clients = 1,
+                Cells = cells,
+            }
+        );
+        simulation.Schedule(IdleMs, new SimEvent(EventKind.CellStep, 0, 0, (Action)simulation.Nodes[1].Crash, -1));
+        simulation.RunUntil(() => !simulation.Nodes[1].IsUp);
+
+        simulation.ExchangeHeartbeats(simulation.Endpoints[endpoint]);
+
+        var route = simulation.Endpoints[endpoint].Gateway!.Router.GetRoute(simulation.Cells!.Map.Cells[1]);
+        Assert.Equal(IdleMs, route.QuorumLostMs);
+    }
+
     [Fact]
     public void Simulation_starts_the_final_operations_only_after_a_stalled_sync_has_completed()
     {

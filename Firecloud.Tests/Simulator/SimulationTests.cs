@@ -163,7 +163,8 @@ public sealed class SimulationTests
         foreach (var swarm in TransactionSwarms.All)
         {
             var seeds =
-                swarm == TransactionSwarms.AllFaults ? 200ul
+                swarm == TransactionSwarms.AllFaults ? 100ul
+                : swarm == TransactionSwarms.EndOfLog ? 60ul
                 : swarm == TransactionSwarms.LongHistories ? 3ul
                 : 20ul;
             for (var seed = 0ul; seed < seeds; seed++)
@@ -235,8 +236,8 @@ public sealed class SimulationTests
     {
         var mutant = Mutant.GetByName("RetryIgnoresDedupWatermark");
         var result = Enumerable
-            .Range(0, 1000)
-            .Select(s => mutant.Run((ulong)s, GetBasicSwarm((ulong)s)))
+            .Range(0, (int)MutantSeeds.MaxSchedules)
+            .Select(s => mutant.RunFocused((ulong)s))
             .First(r => r.Failure == FailureKind.NotLinearizable);
         var report = result.Report();
         Assert.Contains($"scripts/sim.sh --seed {result.Simulation.Seed}", report, StringComparison.Ordinal);

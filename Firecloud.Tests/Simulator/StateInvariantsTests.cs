@@ -11,7 +11,6 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class StateInvariantsTests
 {
-    private const ulong MaxSchedules = 1000;
     private const ulong BootId = 7;
     private static readonly Key TestKey = new("a");
     private static readonly Ballot FirstBallot = new(1, 1, 0, BootId);
@@ -39,12 +38,12 @@ public sealed class StateInvariantsTests
     internal static void AssertViolated(string invariant, string mutant)
     {
         var expected = Enum.Parse<StateInvariant>(invariant);
-        for (var seed = 0ul; seed < MaxSchedules; seed++)
+        for (var seed = 0ul; seed < MutantSeeds.MaxSchedules; seed++)
         {
             if (!Mutant.GetByName(mutant).RunFocused(seed).Simulation.Invariants!.Holds(expected))
                 return;
         }
-        Assert.Fail($"The mutant {mutant} did not violate {invariant} within {MaxSchedules} schedules.");
+        Assert.Fail($"The mutant {mutant} did not violate {invariant} within {MutantSeeds.MaxSchedules} schedules.");
     }
 
     [Fact]

@@ -1,5 +1,6 @@
 // The simulator program that scripts/sim.sh runs after validating the arguments. The program replays one seed, or runs many new
 // seeds in parallel on all cores.
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Simulator.Engine;
@@ -18,8 +19,8 @@ internal static class SimulationProgram
         try
         {
             var mutant = GetOption(args, "--mutant") is { } name ? Mutant.GetByName(name) : Mutant.None;
-            var runsAllMutants = args is ["--update"] or ["--measure", _];
-            if ((mutant.IsPatched || runsAllMutants) && !PatchedProtocol.IsCurrent)
+            var runsManyMutants = args is ["--update"] or ["--measure", _] || args.Contains("--commit-log");
+            if ((mutant.IsPatched || runsManyMutants) && !PatchedProtocol.IsCurrent)
                 return (int)PatchedProtocol.Invoke(Run, [args])!;
             if (args is ["--update"])
                 return Update();
@@ -29,7 +30,7 @@ internal static class SimulationProgram
             if (GetNumberOption(args, "--seed") is { } seed)
                 return Replay(mutant, swarm, seed, args.Contains("--log"));
             if (GetNumberOption(args, "--measure") is { } maxSeeds)
-                return Measure(mutant, maxSeeds);
+                return Measure(SelectMutants(mutant, args), swarm, maxSeeds);
             if (GetNumberOption(args, "--scale") is { } cells)
                 return ScaleRun.Print((int)Math.Min(cells, int.MaxValue));
             var first = GetNumberOption(args, "--first") ?? (ulong)Stopwatch.GetTimestamp() % 1_000_000_000_000;
@@ -129,13 +130,17 @@ internal static class SimulationProgram
             );
     }
 
+    private static IReadOnlyList<Mutant> SelectMutants(Mutant named, string[] args) =>
+        named != Mutant.None ? [named]
+        : args.Contains("--commit-log") ? CommitLogMutants.All
+        : Mutant.All;
+
     /// <summary>
     /// Prints how many seeds are needed to detect each mutant, separately for wrong client results and for violated state
-    /// invariants.
+    /// invariants. If there are several mutants, each search ends at its first detection.
     /// </summary>
-    private static int Measure(Mutant selected, ulong maxSeeds)
+    private static int Measure(IReadOnlyList<Mutant> mutants, Swarm? swarm, ulong maxSeeds)
     {
-        var mutants = selected == Mutant.None ? Mutant.All : [selected];
         foreach (var script in Scripts.ByName.Keys.Where(s => mutants.Any(t => t.Name == Scripts.GetMutantName(s))))
         {
             var states = Mutant.GetByName(Scripts.GetMutantName(script)).RunScript(script).Simulation.Invariants!;
@@ -143,12 +148,13 @@ internal static class SimulationProgram
                 $"script {script}: violated invariants: {FormatList(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
             );
         }
-        Parallel.ForEach(mutants, mutant =>
+        var options = new ParallelOptions { MaxDegreeOfParallelism = Environment.ProcessorCount };
+        Parallel.ForEach(Partitioner.Create(mutants, EnumerablePartitionerOptions.NoBuffering), options, mutant =>
         {
             var (clientDetections, states) = (new List<ulong>(), new List<string>());
             for (var seed = 0ul; seed < maxSeeds && (clientDetections.Count < 5 || states.Count < 5); seed++)
             {
-                var result = mutant.RunFocused(seed);
+                var result = mutant.Run(seed, swarm ?? mutant.PreferredSwarm);
                 if (result.ClientsDetectMutant && clientDetections.Count < 5)
                     clientDetections.Add(seed + 1);
                 if (
@@ -157,6 +163,8 @@ internal static class SimulationProgram
                     && states.Count < 5
                 )
                     states.Add($"{seed + 1} {violated}");
+                if (mutants.Count > 1 && result.DetectsMutant)
+                    break;
             }
             Console.WriteLine(
                 $"{mutant.Name}: detected by clients: {FormatList(clientDetections)}; detected by invariants: {FormatList(states)}"

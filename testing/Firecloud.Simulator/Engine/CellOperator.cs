@@ -11,6 +11,7 @@ namespace Firecloud.Simulator.Engine;
 internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOptions options)
 {
     private const int HealedIntervalMs = 50;
+    private const int LogPollIntervalMs = 5;
 
     private readonly SimRandom _random = simulation.Random;
 
@@ -49,6 +50,12 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
 
     private void Step()
     {
+        // The log holds a commit only briefly, so a cell that is added at a random time would rarely end a log that is in use.
+        if (simulation is { Transactions: not null, IsHealed: false } && cells is { Map.Cells.Count: 1, HasLoggedCommits: false })
+        {
+            ScheduleStep(LogPollIntervalMs);
+            return;
+        }
         var hasAllCells = !TryAddCell();
         if (hasAllCells && simulation.IsHealed)
             Finish();

@@ -3,8 +3,10 @@
 // A node loses its state only if the other nodes still form a quorum with complete state. Otherwise the cluster would have to
 // stop, and there would be nothing left to check.
 using System.Numerics;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
 using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Engine;
@@ -21,7 +23,10 @@ internal sealed class FaultInjector
     {
         (_simulation, _random) = (simulation, simulation.Random);
         _kinds = [.. AllFaults.Where(f => (simulation.Options.Faults & f) != 0)];
+        Stops = new PlannedStops(simulation, Crash);
     }
+
+    public PlannedStops Stops { get; }
 
     /// <summary>
     /// Gets a value indicating whether the cluster can still make progress. False if no quorum of nodes has retained its state.
@@ -64,6 +69,9 @@ internal sealed class FaultInjector
                 break;
             case Faults.Crash:
                 Crash(node);
+                break;
+            case Faults.PlannedStop:
+                Stops.Start(_random.OneIn(2) ? FindLatestOwner() : node);
                 break;
             case Faults.LoseState:
                 LoseState(node);
@@ -113,6 +121,36 @@ internal sealed class FaultInjector
         ScheduleNextFault();
     }
 
+    /// <summary>
+    /// May schedule a fault of an owner that is logging a commit. Faults at random times rarely hit the round trip in which only
+    /// the log has the commit.
+    /// </summary>
+    public void MaybeInterruptCommit(SimNode owner, ReplicaRequest request)
+    {
+        if (!_random.Chance(_simulation.Options.CommitFaultRate) || !request.Items.Any(IsLoggedCommit))
+            return;
+        var delayMs = _random.Next(2 * _simulation.Options.MaxDelayMs);
+        _simulation.Schedule(
+            delayMs,
+            new SimEvent(EventKind.FaultStep, owner.Id, owner.Id, (Action)Interrupt, owner.Incarnation)
+        );
+
+        static bool IsLoggedCommit(ReplicaItem item) =>
+            item.Operation == ReplicaOperation.Accept
+            && LogSlots.Contains(item.Key)
+            && LogCodec.Decode(item.Record!.Value) is not [];
+
+        void Interrupt()
+        {
+            if (_simulation.IsHealed)
+                return;
+            if (_random.OneIn(4))
+                Crash(owner);
+            else
+                CutUndetected(owner);
+        }
+    }
+
     /// <summary>Restarts a node if it is down.</summary>
     public void Restart(SimNode node)
     {
@@ -131,6 +169,9 @@ internal sealed class FaultInjector
     /// </summary>
     public void Heal()
     {
+        // A stopping node never serves again, so it must restart before it can count as healthy.
+        foreach (var stopping in _simulation.Nodes.Where(Stops.IsStopping))
+            CrashWithoutRestart(stopping);
         CanMakeProgress = Array.TrueForAll(_simulation.Groups, group => group.IsRemoved || group.IsQuorum(_ => true));
         if (!CanMakeProgress)
             return;
@@ -326,9 +367,11 @@ internal sealed class FaultInjector
         _simulation.Schedule(200 + _random.Next(800), new SimEvent(EventKind.UpdateView, node.Id, node.Id, null, -1));
     }
 
+    private SimNode FindLatestOwner() => _simulation.Nodes.MaxBy(n => n.Coordinator?.Proposer.GetOwner(0).Ballot ?? Ballot.None)!;
+
     private void IsolateOwner()
     {
-        var owner = _simulation.Nodes.MaxBy(n => n.Coordinator?.Proposer.GetOwner(0).Ballot ?? Ballot.None)!;
+        var owner = FindLatestOwner();
         foreach (var from in _simulation.Endpoints)
         {
             foreach (var to in _simulation.Endpoints)

@@ -1,6 +1,7 @@
 // Creates the cells of a simulation run and tracks their maps. Only the simulator has this global view. The nodes of each cell
 // have consecutive endpoint indexes, with the spare nodes last.
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Engine;
@@ -53,6 +54,12 @@ internal sealed class SimCells
     /// <summary>Gets a value indicating whether every cell has the newest map, and no cell waits for its removal.</summary>
     public bool DoMapsAgree { get; private set; } = true;
 
+    /// <summary>Gets a value indicating whether any replica of the commit log holds a commit.</summary>
+    public bool HasLoggedCommits => Array.Exists(Groups[0].Nodes, StoresLoggedCommit);
+
+    /// <summary>Gets a value indicating whether the commit log held commits when the second cell was added.</summary>
+    public bool HasEndedLogWithCommits { get; private set; }
+
     /// <summary>
     /// Returns the cell to which a node belongs. For a client, chooses a cell to contact first, from those that exist for the
     /// whole run.
@@ -85,6 +92,8 @@ internal sealed class SimCells
         _simulation.Log?.Add(
             $"{_simulation.NowMs, 7} cell {placement.Cell} is {placement.Status} with the map {Format(placement.Map)}"
         );
+        if (Map.Cells.Count == 1 && placement.Map.Cells.Count > 1)
+            HasEndedLogWithCommits = HasLoggedCommits;
         Map = Map.Merge(placement.Map);
         Invariants.OnMapChanged(Map);
         Losses.OnMapChanged();
@@ -137,6 +146,9 @@ internal sealed class SimCells
         // Wait for the watcher too, because the final operations overwrite the keys and would hide a missed change.
         return Watcher is { IsDone: false } ? "The watcher never caught up with the values of the keys." : null;
     }
+
+    private static bool StoresLoggedCommit(SimNode node) =>
+        node.IsUp && LogSlots.Keys.Any(slot => LogCodec.Decode(node.Store.Get(LogSlots.Shard, slot).Record.Value) is not []);
 
     private static bool StoresAbsentShard(SimNode node)
     {

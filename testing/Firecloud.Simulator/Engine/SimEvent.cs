@@ -19,6 +19,7 @@ internal enum EventKind : byte
     RangeStep,
     TransactionStep,
     CellStep,
+    FaultStep,
 }
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>

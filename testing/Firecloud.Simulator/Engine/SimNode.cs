@@ -425,6 +425,16 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Scheduler.AfterInput();
     }
 
+    /// <summary>Reports the sessions with other cells that have started or ended.</summary>
+    public void UpdateSessions()
+    {
+        if (Links is null)
+            return;
+        // The clock of an idle gateway is outdated, which would backdate the start of its grace period.
+        Scheduler.BeforeInput();
+        Links.UpdateSessions();
+    }
+
     public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
@@ -467,27 +477,32 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Ranges?.OnTick();
         if (simulation.Options.AllowsReconfiguration)
             Master.OnTick();
-        if (Scheduler.TryStartAnnouncement())
-        {
-            if (Coordinator.TakeAnnouncements() is { } update)
-            {
-                for (var other = 0; other < Configuration.Members.Count; other++)
-                {
-                    if (other != Slot)
-                        SendTo(other, update, Coordinator.Epoch);
-                }
-                foreach (
-                    var gateway in Coordinator
-                        .GetRecentGateways()
-                        .Select(g => g.GetAddress<int>())
-                        .Where(g => g >= simulation.NodeCount || simulation.Nodes[g].Group != group)
-                )
-                {
-                    simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
-                }
-            }
-        }
+        if (Scheduler.TryStartAnnouncement() && Coordinator.TakeAnnouncements() is { } announcements)
+            Announce(announcements, Coordinator.GetRecentGateways());
         Scheduler.AfterTick();
+    }
+
+    /// <summary>Stops serving, and announces that to all gateways. Returns false while writes are in flight.</summary>
+    public bool TryStop()
+    {
+        Scheduler.BeforeInput();
+        var announcements = Coordinator!.TryStop();
+        if (announcements is not null)
+            Announce(announcements, Coordinator.GetAllGateways());
+        Scheduler.AfterInput();
+        return announcements is not null;
+    }
+
+    private void Announce(AnnouncementBatch announcements, IEnumerable<ReplyTarget> gateways)
+    {
+        var epoch = Coordinator!.Epoch;
+        foreach (var other in MemberSet.FirstN(Configuration.Members.Count).Without(Slot))
+            SendTo(other, announcements, epoch);
+        foreach (var gateway in gateways.Select(target => target.GetAddress<int>()))
+        {
+            if (gateway >= simulation.NodeCount || simulation.Nodes[gateway].Group != group)
+                simulation.Network.Send(id, gateway, announcements, epoch);
+        }
     }
 
     public void Flush()
@@ -496,6 +511,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         var output = Coordinator!.Flush();
         foreach (var (members, request) in output.ToReplicas)
         {
+            simulation.OnReplicaRequest(this, request);
             foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
                 SendTo(member, request, Coordinator.Epoch);
         }

@@ -65,22 +65,9 @@ internal sealed partial class Simulation
     {
         Seed = seed;
         (Random, Swarm) = (random, swarm);
-        Options = options
-            ?? swarm.ForSeed(
-                SimOptions
-                    .Generate(Random)
-                    .WithExpiry(seed)
-                    .WithBatchWindows(seed)
-                    .WithSuspicions(seed)
-                    .WithLargeValues(seed)
-                    .WithTinyPages(seed)
-                    .WithHedges(seed)
-                    .WithReclaims(seed),
-                seed
-            );
-        // Some runs have no commit log, like a cluster whose shards have moved. With few slots, each is reused more often.
-        if (options is null && (hasCommitLog ?? (swarm == TransactionSwarms.CommitLog || seed / 11 % 4 != 0)))
-            Options = Options with { Proposer = Options.Proposer with { LogSlots = 1 << (int)(seed / 13 % 4) } };
+        Options = options ?? swarm.ForSeed(seed);
+        if (hasCommitLog is { } hasLog)
+            Options = Options.WithCommitLog(hasLog);
         Rules = rules ?? Rules.Protocol;
         Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
@@ -158,6 +145,9 @@ internal sealed partial class Simulation
 
     /// <summary>Gets the number of times that a node has lost its store.</summary>
     public int LostDisks => _faults.LostDisks;
+
+    /// <inheritdoc cref="PlannedStops.CompletedCount"/>
+    public int CompletedStops => _faults.Stops.CompletedCount;
 
     /// <summary>
     /// Gets a value indicating whether the fault phase has ended, after which the healthy quorum must complete all operations.
@@ -238,6 +228,8 @@ internal sealed partial class Simulation
         AddToTraceHash((ulong)call.ClientOperation.Number << 8 | (ulong)result.Kind);
         _workload.OnCallCompleted(call, result);
     }
+
+    public void OnReplicaRequest(SimNode sender, ReplicaRequest request) => _faults.MaybeInterruptCommit(sender, request);
 
     public void ScheduleViewUpdates() => _faults.ScheduleViewUpdates();
 
@@ -427,7 +419,11 @@ internal sealed partial class Simulation
             case EventKind.Watch:
                 Watcher!.Step();
                 break;
-            case EventKind.RetryWatchRead or EventKind.RangeStep or EventKind.TransactionStep or EventKind.CellStep:
+            case EventKind.RetryWatchRead
+            or EventKind.RangeStep
+            or EventKind.TransactionStep
+            or EventKind.CellStep
+            or EventKind.FaultStep:
                 ((Action)simEvent.Payload!)();
                 break;
             case EventKind.Fault:
@@ -466,7 +462,7 @@ internal sealed partial class Simulation
     {
         if (!endpoint.IsUp)
             return;
-        endpoint.Links?.UpdateSessions();
+        (endpoint as SimNode)?.UpdateSessions(); // A client updates its sessions together with its view.
         endpoint.SetView(GetActualView(endpoint.Id));
         if (!Options.AllowsReconfiguration)
             return;

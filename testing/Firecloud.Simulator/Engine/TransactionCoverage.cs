@@ -27,6 +27,8 @@ internal sealed class TransactionCoverage
             Add("lock waits", counters.Sum(c => c.LockWaits));
             Add("resolved locks", counters.Sum(c => c.Resolved));
             Add("lost disks", simulation.LostDisks);
+            Add("planned stops", simulation.CompletedStops);
+            Add("logs ended with commits", simulation.Cells is { HasEndedLogWithCommits: true } ? 1 : 0);
             Add("new epochs", simulation.Group.Newest.Configuration.Epoch - simulation.Configuration.Epoch);
             foreach (var (kind, count) in simulation.Transactions.Groups?.Counts.Index() ?? [])
                 Add($"{(GroupEvent)kind}", count);

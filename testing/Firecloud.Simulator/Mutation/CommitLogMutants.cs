@@ -144,11 +144,14 @@ internal static class CommitLogMutants
             "A cell can seal a shard while the log has writes.",
             new Patch("[|!AcceptsCommits|] && !_slots.TrueForAll(slot => slot.IsClear)", "false"),
             "Cell_serves_nothing_until_its_log_is_empty_after_a_second_cell_has_been_added"
-        ),
+        ) with
+        {
+            PreferredSwarm = TransactionSwarms.EndOfLog,
+        },
     ];
 
     private static Mutant Create(string name, string description, Patch patch, string unitTest) =>
-        PatchedMutants.Create(name, description, TransactionSwarms.CommitLog, patch) with
+        PatchedMutants.Create(name, description, TransactionSwarms.InterruptedCommits, patch) with
         {
             HasCommitLog = true,
             UnitTest = unitTest,

@@ -91,15 +91,27 @@ internal static class GroupSwarms
     public static Swarm Moves { get; } =
         Create("move-groups", (options, r) => WithGroups(MoveSwarms.Transactions.Focus(options, r), r));
 
-    public static IReadOnlyList<Swarm> All { get; } = [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves];
+    /// <summary>Gets the swarm in which Redis command groups use the commit log while it is handed over or ends.</summary>
+    public static Swarm CommitLog { get; } =
+        Create("commit-log-groups", (options, r) =>
+            WithGroups(r.Pick(TransactionSwarms.Demotions, TransactionSwarms.EndOfLog).Focus(options, r), r) with
+            {
+                Operations = 8,
+            }
+        );
+
+    public static IReadOnlyList<Swarm> All { get; } =
+    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog];
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };
 
     // Inject faults only into the code that runs command groups, so that most groups get far enough to reach a rare race.
-    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus)
-    {
-        var options = new SimOptions
+    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
+        Create(name, (options, r) => focus(WithRaces(options), r));
+
+    private static SimOptions WithRaces(SimOptions options) =>
+        options.WithDefaultScenario() with
         {
             Votes = [1, 1, 1],
             Operations = 12,
@@ -110,8 +122,6 @@ internal static class GroupSwarms
             GroupTimeoutMs = 1000,
             LockTimeoutMs = 40,
         };
-        return Create(name, (_, r) => focus(options, r));
-    }
 
     private static SimOptions WithGroups(SimOptions options, SimRandom r) =>
         options with

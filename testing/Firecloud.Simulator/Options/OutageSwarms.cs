@@ -7,15 +7,15 @@ internal static class OutageSwarms
     /// Gets the swarm in which the only fault is the outage of a whole cell, so operations that do not depend on that cell must
     /// succeed.
     /// </summary>
-    public static Swarm Outage { get; } = new("cell-outage", (_, r) => CreateOptions(r)) { VariesVotes = false };
+    public static Swarm Outage { get; } = new("cell-outage", CreateOptions) { VariesVotes = false };
 
     /// <summary>
     /// Gets the swarm that combines a cell outage with nodes that stall while committing command groups, so that shard owners
     /// must resolve the unfinished commits.
     /// </summary>
     public static Swarm Stalls { get; } =
-        new("cell-outage-stalls", (_, r) =>
-            CreateOptions(r) with
+        new("cell-outage-stalls", (options, r) =>
+            CreateOptions(options, r) with
             {
                 TransactionStopRate = 0.02,
                 LockTimeoutMs = 40,
@@ -29,7 +29,7 @@ internal static class OutageSwarms
 
     public static IReadOnlyList<Swarm> All { get; } = [Outage, Stalls];
 
-    private static SimOptions CreateOptions(SimRandom r)
+    private static SimOptions CreateOptions(SimOptions options, SimRandom r)
     {
         int[][] votes = r.Next(16) switch
         {
@@ -55,7 +55,7 @@ internal static class OutageSwarms
                 [1],
             ],
         };
-        return new SimOptions
+        return options.WithDefaultScenario() with
         {
             Cells = new CellOptions
             {
@@ -78,7 +78,7 @@ internal static class OutageSwarms
             AnnounceIntervalMs = 1000,
             SerializesMessages = r.OneIn(16),
             GroupTimeoutMs = SimOptions.HealedTimeoutMs,
-            Gateway = new(1000, 1000, 20, 100),
+            Gateway = options.Gateway with { AttemptTimeoutMs = 1000, BackoffMs = 20, QuorumGraceMs = 100 },
         };
     }
 }

@@ -9,9 +9,7 @@ internal static class OverloadSwarms
     /// Gets the swarm that adds a small flow-control window to a randomly chosen swarm, to test it under every kind of fault.
     /// </summary>
     public static Swarm AllFaults { get; } =
-        new("overload", (options, r) =>
-            WithSmallWindow(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r)
-        );
+        new("overload", (options, r) => WithSmallWindow(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options, r), r));
 
     /// <summary>
     /// Gets the swarm in which clients compete for one node's flow-control window while the node evicts their gateways from its

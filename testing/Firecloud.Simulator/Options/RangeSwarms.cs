@@ -7,9 +7,7 @@ internal static class RangeSwarms
     /// Gets the swarm that adds range reads to a randomly chosen swarm, to test them under every kind of fault.
     /// </summary>
     public static Swarm AllFaults { get; } =
-        new("ranges", (options, r) =>
-            WithRangeReads(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r)
-        );
+        new("ranges", (options, r) => WithRangeReads(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options, r), r));
 
     /// <summary>
     /// Gets the swarm in which replicas miss writes and recover lost state, so that their result pages for the same range read

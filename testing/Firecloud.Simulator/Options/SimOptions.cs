@@ -4,6 +4,7 @@
 // run with all of them (swarm testing, Groce et al. 2012).
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Streaming;
 
@@ -65,6 +66,9 @@ internal enum Faults
 
     /// <summary>The wall clock of <see cref="SimOptions.NodeWithWrongClock"/> steps.</summary>
     StepClock = 262144,
+
+    /// <summary>A node announces its shutdown, completes its writes, gives up its shards and restarts.</summary>
+    PlannedStop = 524288,
 }
 
 internal sealed record SimOptions
@@ -196,6 +200,9 @@ internal sealed record SimOptions
     /// </summary>
     public double CommitCleanupRate { get; init; }
 
+    /// <summary>Gets the probability that an owner crashes or is cut off shortly after it writes a commit to the log.</summary>
+    public double CommitFaultRate { get; init; }
+
     /// <summary>Gets the lock timeout of a transaction's first attempt, in milliseconds.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
@@ -279,7 +286,19 @@ internal sealed record SimOptions
     /// <summary>Gets the node whose wall clock can be wrong by far more than <see cref="MaxClockSkewMs"/>, or null.</summary>
     public int? NodeWithWrongClock { get; init; }
 
-    public ProposerLimits Proposer { get; init; } = new(10_000, 1000, 100, 100, 20, 0, 0);
+    /// <summary>Gets the proposer's limits. By default, all optional mechanisms are off.</summary>
+    public ProposerLimits Proposer { get; init; } =
+        new(10_000, 1000, 100, 100, 20, 0, 0)
+        {
+            HedgeAfterMs = 0,
+            AcceptDelayMs = 0,
+            ReclaimAfterGets = 0,
+            MaxDedupEntries = 0,
+            LogSlots = 0,
+            HandOverTimeoutMs = 0,
+            MaxBatches = int.MaxValue,
+        };
+
     public GatewayLimits Gateway { get; init; } = new(1000, 150, 20, 100);
     public int MaxGateways { get; init; } = 100;
 
@@ -293,153 +312,113 @@ internal sealed record SimOptions
 
     public int FrameSize { get; init; } = 48 << 10;
 
-    public static SimOptions Generate(SimRandom random) =>
-        new()
+    /// <summary>Gets the seed from which the options were drawn.</summary>
+    private ulong Seed { get; init; }
+
+    /// <summary>Draws the options of a run, before a swarm adjusts them.</summary>
+    public static SimOptions Generate(ulong seed) =>
+        new SimOptions { Seed = seed }
+            .WithScenario()
+            .WithExpiry()
+            .WithMechanisms();
+
+    /// <summary>Returns the default options, which have no faults or expirations, with the mechanisms of the same seed.</summary>
+    public SimOptions WithDefaultScenario() => new SimOptions { Seed = Seed }.WithMechanisms();
+
+    /// <summary>Returns a copy with or without a commit log. An existing log keeps its number of slots.</summary>
+    public SimOptions WithCommitLog(bool hasLog) =>
+        this with
         {
-            Shards = random.Pick(1, 1, 2, 4),
-            Keys = random.Pick(1, 1, 1, 2, 3),
-            Clients = random.Pick(0, 1, 1, 2),
-            Operations = 6 + random.Next(9),
-            MeanCallIntervalMs = random.Pick(5, 20, 60),
-            Weights = GenerateWeights(random),
-            EndpointAffinity = random.Pick(0, 0, 0.5, 0.9),
-            MeanTimeoutMs = random.OneIn(4) ? random.Next(50, 1500) : 0,
-            ResubmitRate = random.OneIn(8) ? 0.5 : 0,
-            MaxDelayMs = random.Pick(2, 10, 40),
-            MaxLocalDelayMs = random.Pick(0, 0, 2, 20),
-            LossRate = random.Pick(0, 0.02, 0.05, 0.15),
-            DuplicateRate = random.Pick(0, 0.03, 0.1),
-            ExtraDelayRate = random.OneIn(4) ? 0 : 1.0 / random.Next(6, 66),
-            MaxExtraDelayMs = random.OneIn(16) ? 200_000 : random.Pick(300, 1500),
-            Fifo = random.OneIn(4),
-            BuffersOnFailedLinks = random.OneIn(2),
-            Faults = (Faults)random.Next((int)Faults.All + 1) | Faults.Heal,
-            MeanFaultIntervalMs = random.Pick(0, 30, 100, 300),
-            MeanDetectionDelayMs = random.Pick(10, 100, 400),
-            MaxSyncTimeMs = random.Pick(0, 0, 0, 5, 30),
-            RecoversLostState = !random.OneIn(4),
-            AntiEntropyIntervalMs = random.OneIn(3) ? random.Pick(100, 400) : 0,
-            MaxFlushDelayMs = random.Pick(0, 0, 2, 10),
-            TickIntervalMs = random.Pick(15, 50),
-            AnnounceIntervalMs = random.Pick(50, 200, 1000),
-            SerializesMessages = random.OneIn(2),
-            VerifiesEveryEndpoint = random.OneIn(8),
-            Proposer = new(
-                10_000,
-                random.Pick(0, 1, 1000),
-                random.Pick(0, 2, 100),
-                random.Pick(40, 100, 300),
-                random.Pick(5, 20, 50),
-                random.Pick(0, 0, 0, 500),
-                random.Pick(0, 0, 0, 300)
-            ),
-            Gateway = new(1000, random.Pick(40, 150, 400), random.Pick(5, 20), random.Pick(0, 100)),
-            // A limit of 2 forces gateway evictions, and a limit of 100 is never reached.
-            MaxGateways = random.OneIn(8) ? 2 : 100,
-            FrameSize = random.OneIn(8) ? 150 : 48 << 10,
+            Proposer = Proposer with { LogSlots = hasLog ? Draw(nameof(Proposer.LogSlots)).Pick(1, 2, 4, LogSlots.Count) : 0 },
         };
 
-    /// <summary>
-    /// Returns a copy of these options that limits the in-flight batches for 40% of seeds, and also delays Accept requests for
-    /// half of those seeds. For three in seven seeds, writers are throttled as soon as expiration or tombstone purging falls
-    /// behind. The choices consume no random numbers, so the other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithBatchWindows(ulong seed)
-    {
-        var maxBatches = (seed % 5) switch
+    private SimRandom Draw(string option) => SimRandom.ForOption(Seed, option);
+
+    private SimOptions WithScenario() =>
+        this with
         {
-            1 => 1,
-            4 => 2,
-            _ => int.MaxValue,
+            Shards = Draw(nameof(Shards)).Pick(1, 1, 2, 4),
+            Keys = Draw(nameof(Keys)).Pick(1, 1, 1, 2, 3),
+            Clients = Draw(nameof(Clients)).Pick(0, 1, 1, 2),
+            Operations = 6 + Draw(nameof(Operations)).Next(9),
+            MeanCallIntervalMs = Draw(nameof(MeanCallIntervalMs)).Pick(5, 20, 60),
+            Weights = GenerateWeights(Draw(nameof(Weights))),
+            EndpointAffinity = Draw(nameof(EndpointAffinity)).Pick(0, 0, 0.5, 0.9),
+            MeanTimeoutMs = Draw("HasTimeouts").OneIn(4) ? Draw(nameof(MeanTimeoutMs)).Next(50, 1500) : 0,
+            ResubmitRate = Draw(nameof(ResubmitRate)).OneIn(8) ? 0.5 : 0,
+            MaxDelayMs = Draw(nameof(MaxDelayMs)).Pick(2, 10, 40),
+            MaxLocalDelayMs = Draw(nameof(MaxLocalDelayMs)).Pick(0, 0, 2, 20),
+            LossRate = Draw(nameof(LossRate)).Pick(0, 0.02, 0.05, 0.15),
+            DuplicateRate = Draw(nameof(DuplicateRate)).Pick(0, 0.03, 0.1),
+            ExtraDelayRate = Draw("HasNoExtraDelays").OneIn(4) ? 0 : 1.0 / Draw(nameof(ExtraDelayRate)).Next(6, 66),
+            MaxExtraDelayMs = Draw("HasExtremeDelays").OneIn(16) ? 200_000 : Draw(nameof(MaxExtraDelayMs)).Pick(300, 1500),
+            Fifo = Draw(nameof(Fifo)).OneIn(4),
+            BuffersOnFailedLinks = Draw(nameof(BuffersOnFailedLinks)).OneIn(2),
+            Faults = (Faults)Draw(nameof(Faults)).Next((int)Faults.All + 1) | Faults.Heal,
+            MeanFaultIntervalMs = Draw(nameof(MeanFaultIntervalMs)).Pick(0, 30, 100, 300),
+            MeanDetectionDelayMs = Draw(nameof(MeanDetectionDelayMs)).Pick(10, 100, 400),
+            MaxSyncTimeMs = Draw(nameof(MaxSyncTimeMs)).Pick(0, 0, 0, 5, 30),
+            RecoversLostState = !Draw(nameof(RecoversLostState)).OneIn(4),
+            AntiEntropyIntervalMs = Draw(nameof(AntiEntropyIntervalMs)).Pick(0, 0, 0, 0, 100, 400),
+            MaxFlushDelayMs = Draw(nameof(MaxFlushDelayMs)).Pick(0, 0, 2, 10),
+            TickIntervalMs = Draw(nameof(TickIntervalMs)).Pick(15, 50),
+            AnnounceIntervalMs = Draw(nameof(AnnounceIntervalMs)).Pick(50, 200, 1000),
+            SerializesMessages = Draw(nameof(SerializesMessages)).OneIn(2),
+            VerifiesEveryEndpoint = Draw(nameof(VerifiesEveryEndpoint)).OneIn(8),
+            Proposer = Proposer with
+            {
+                MaxCachedKeys = Draw(nameof(Proposer.MaxCachedKeys)).Pick(0, 1, 1000),
+                MaxRetransmitBacklog = Draw(nameof(Proposer.MaxRetransmitBacklog)).Pick(0, 2, 100),
+                RetransmitAfterMs = Draw(nameof(Proposer.RetransmitAfterMs)).Pick(40, 100, 300),
+                ReadQuorumTimeoutMs = Draw(nameof(Proposer.ReadQuorumTimeoutMs)).Pick(5, 20, 50),
+                BlindWriteDelayMs = Draw(nameof(Proposer.BlindWriteDelayMs)).Pick(0, 0, 0, 500),
+                TombstonePurgeDelayMs = Draw(nameof(Proposer.TombstonePurgeDelayMs)).Pick(0, 0, 0, 300),
+            },
+            Gateway = Gateway with
+            {
+                AttemptTimeoutMs = Draw(nameof(Gateway.AttemptTimeoutMs)).Pick(40, 150, 400),
+                BackoffMs = Draw(nameof(Gateway.BackoffMs)).Pick(5, 20),
+                QuorumGraceMs = Draw(nameof(Gateway.QuorumGraceMs)).Pick(0, 100),
+            },
+            // A limit of 2 forces gateway evictions, and a limit of 100 is never reached.
+            MaxGateways = Draw(nameof(MaxGateways)).OneIn(8) ? 2 : 100,
+            FrameSize = Draw(nameof(FrameSize)).OneIn(8) ? 150 : 48 << 10,
         };
-        return this with
+
+    private SimOptions WithExpiry() =>
+        Draw("HasExpirations").OneIn(4)
+            ? this with
+            {
+                ExpirationRate = Draw(nameof(ExpirationRate)).Pick(0.2, 0.4, 0.7),
+                MaxTimeToLiveMs = Draw(nameof(MaxTimeToLiveMs)).Pick(20, 100, 400),
+                MaxClockSkewMs = Draw(nameof(MaxClockSkewMs)).Pick(0, 20, 200, 2000),
+            }
+            : this;
+
+    // Enables the optional mechanisms of the protocol, with limits that a short run can reach.
+    private SimOptions WithMechanisms()
+    {
+        var maxBatches = Draw(nameof(Proposer.MaxBatches)).Pick(1, 2, int.MaxValue, int.MaxValue);
+        var options = this with
         {
+            InjectsSuspicions = Draw(nameof(InjectsSuspicions)).OneIn(3),
+            LargeValueThreshold = Draw(nameof(LargeValueThreshold)).Pick(-1, 4, 4096, 4096),
+            MinRecordsForRepairPass = Draw(nameof(MinRecordsForRepairPass)).Pick(1, 64),
+            Stream = Stream with { PageRecords = Draw(nameof(Stream.PageRecords)).Pick(1, 2, 3, 4) },
+            Gateway = Gateway with { MaxBatches = maxBatches },
             Proposer = Proposer with
             {
                 MaxBatches = maxBatches,
-                MaxDedupEntries = seed % 3 == 0 ? 0 : 8,
                 HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2,
-                AcceptDelayMs = seed % 5 == 1 ? 10 : 0,
-                ThrottleAfterMs = seed % 7 < 3 ? 0 : Proposer.ThrottleAfterMs,
-            },
-            Gateway = Gateway with { MaxBatches = maxBatches },
-        };
-    }
-
-    /// <summary>
-    /// Returns a copy that sets <see cref="InjectsSuspicions"/> for one in three seeds. The choice does not consume random
-    /// numbers, so the other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithSuspicions(ulong seed) => this with { InjectsSuspicions = seed % 3 == 1 };
-
-    /// <summary>
-    /// Returns a copy that lowers <see cref="LargeValueThreshold"/> for half of the seeds, so that some or all values count as
-    /// large. The choice does not consume random numbers, so the other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithLargeValues(ulong seed) =>
-        this with
-        {
-            LargeValueThreshold = ((seed >> 3) % 4) switch
-            {
-                2 => -1,
-                3 => 4,
-                _ => LargeValueThreshold,
+                MaxDedupEntries = Draw(nameof(Proposer.MaxDedupEntries)).Pick(0, 8, PackedDedupList.MaxEntries),
+                AcceptDelayMs = Draw(nameof(Proposer.AcceptDelayMs)).Pick(0, 0, 0, 10),
+                ThrottleAfterMs = Draw(nameof(Proposer.ThrottleAfterMs)).Pick(0, 500),
+                HedgeAfterMs = Draw(nameof(Proposer.HedgeAfterMs)).Pick(0, 1, 10, 50),
+                ReclaimAfterGets = Draw(nameof(Proposer.ReclaimAfterGets)).Pick(0, 1, 2),
             },
         };
-
-    /// <summary>
-    /// Returns a copy of the options in which hedged reads are enabled for 75% of seeds. The choice is computed directly from the
-    /// seed, so that it does not affect the other randomly chosen options.
-    /// </summary>
-    public SimOptions WithHedges(ulong seed)
-    {
-        var afterMs = ((seed >> 7) % 4) switch
-        {
-            0 => 0,
-            1 => 1,
-            2 => 10,
-            _ => 50,
-        };
-        return this with { Proposer = Proposer with { HedgeAfterMs = afterMs } };
-    }
-
-    /// <summary>
-    /// Returns a copy in which, for two in three seeds, repeated gets cause a former owner to reacquire its shard. The choice
-    /// does not consume random numbers, so the other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithReclaims(ulong seed) =>
-        this with
-        {
-            Proposer = Proposer with { ReclaimAfterGets = (int)((seed >> 9) % 3) },
-        };
-
-    /// <summary>
-    /// Returns a copy of these options in which replicas stream only one to four records per page. For half of the seeds, a
-    /// single record that differs between replicas triggers a streamed repair. The choice does not consume random numbers, so the
-    /// other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithTinyPages(ulong seed) =>
-        this with
-        {
-            Stream = Stream with { PageRecords = 1 + (int)((seed >> 5) % 4) },
-            MinRecordsForRepairPass = (seed >> 4) % 2 == 0 ? 1 : MinRecordsForRepairPass,
-        };
-
-    /// <summary>
-    /// Returns a copy that enables expiring values for one in four seeds. The method uses a separate random generator, so the
-    /// other options of a seed stay unchanged.
-    /// </summary>
-    public SimOptions WithExpiry(ulong seed)
-    {
-        if (seed % 4 != 3)
-            return this;
-        var random = new SimRandom(seed ^ 0xE791);
-        return this with
-        {
-            ExpirationRate = random.Pick(0.2, 0.4, 0.7),
-            MaxTimeToLiveMs = random.Pick(20, 100, 400),
-            MaxClockSkewMs = random.Pick(0, 20, 200, 2000),
-        };
+        // Some runs have no commit log, like a cluster whose shards have moved.
+        return options.WithCommitLog(!Draw("HasNoCommitLog").OneIn(4));
     }
 
     private static int[] GenerateWeights(SimRandom random)
@@ -459,6 +438,7 @@ internal sealed record SimOptions
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
+        + $"commitFaults={CommitFaultRate} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";
 }

@@ -6,6 +6,15 @@ internal sealed class SimRandom(ulong seed) : Random
 {
     private ulong _state = seed;
 
+    /// <summary>Creates the generator of one option, which is independent of the swarm and of all other options.</summary>
+    public static SimRandom ForOption(ulong seed, string name)
+    {
+        // String.GetHashCode cannot provide the salt, because it differs between processes.
+        foreach (var character in name)
+            seed = new SimRandom(seed).NextUInt64() ^ character;
+        return new SimRandom(seed);
+    }
+
     public ulong NextUInt64()
     {
         var z = _state += 0x9E3779B97F4A7C15UL;

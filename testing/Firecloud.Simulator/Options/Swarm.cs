@@ -5,8 +5,6 @@ namespace Firecloud.Simulator.Options;
 /// <param name="Focus">A function that adjusts randomly generated simulation options to stress the mechanism.</param>
 internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions> Focus)
 {
-    private const ulong SeedSalt = 0x5A12;
-
     /// <summary>The assignments of votes to nodes from which a simulation run can choose.</summary>
     public static readonly int[][] VoteDistributions =
     [
@@ -26,13 +24,11 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// <summary>Gets a value indicating whether one in four runs gets a different distribution of votes.</summary>
     public bool VariesVotes { get; init; } = true;
 
-    /// <summary>
-    /// Applies this swarm (simulation profile) to randomly generated simulation options.
-    /// </summary>
-    public SimOptions ForSeed(SimOptions options, ulong seed)
+    /// <summary>Returns the options of a seed, as adjusted by this swarm.</summary>
+    public SimOptions ForSeed(ulong seed)
     {
-        var random = new SimRandom(seed ^ SeedSalt);
-        var focused = Focus(options, random);
+        var random = SimRandom.ForOption(seed, nameof(Focus));
+        var focused = Focus(SimOptions.Generate(seed), random);
         if (VariesVotes && random.OneIn(4))
             focused = focused with { Votes = random.Pick(VoteDistributions) };
         // Let each coordinator track more request senders (gateways) than there are nodes. Otherwise, a coordinator could evict a

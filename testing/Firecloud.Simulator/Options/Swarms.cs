@@ -294,6 +294,18 @@ internal static class Swarms
             }
         );
 
+    /// <summary>Gets the swarm in which nodes hand over their shards and stop, as in a rolling restart.</summary>
+    public static Swarm Stopping { get; } =
+        new("planned-stops", (options, r) =>
+            Demoting.Focus(options, r) with
+            {
+                Faults =
+                    Faults.PlannedStop
+                    | Faults.Heal
+                    | r.Pick(Faults.Heal, Faults.CutLinks, Faults.WrongReachability, Faults.Pause),
+            }
+        );
+
     /// <summary>Gets the swarm in which so many increments overlap with takeovers that their entries are evicted.</summary>
     public static Swarm HotKey { get; } =
         new("hot-key", (options, r) =>
@@ -484,6 +496,7 @@ internal static class Swarms
         Streaming,
         WrongClock,
         Demoting,
+        Stopping,
         HotKey,
     ];
 

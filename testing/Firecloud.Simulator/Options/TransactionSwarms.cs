@@ -14,7 +14,7 @@ internal static class TransactionSwarms
                 1 => Swarms.MembershipChanges,
                 _ => r.Pick([.. Swarms.WithoutRangeReads]),
             };
-            var focused = WithTransactions(swarm.Focus(options.WithExpiry(r.NextUInt64()), r), r);
+            var focused = WithTransactions(swarm.Focus(options, r), r);
             return focused with
             {
                 Votes = r.OneIn(4) ? [2, 1, 1, 1] : [1, 1, 1],
@@ -32,7 +32,7 @@ internal static class TransactionSwarms
     /// </summary>
     public static Swarm LongHistories { get; } = new("transactions-long", (options, r) =>
         {
-            var focused = WithTransactions(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r);
+            var focused = WithTransactions(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options, r), r);
             return focused with
             {
                 Operations = 30 + r.Next(30),
@@ -158,19 +158,98 @@ internal static class TransactionSwarms
                 TransactionStopRate = 0,
                 RangeReadRate = 0.2,
                 SnapshotRate = r.Pick(0, 0.1),
-                Proposer = options.Proposer with { MaxInFlightCalls = 10_000, MaxCachedKeys = 1000, TombstonePurgeDelayMs = 0 },
+                Proposer = options.WithCommitLog(true).Proposer with
+                {
+                    MaxInFlightCalls = 10_000,
+                    MaxCachedKeys = 1000,
+                    TombstonePurgeDelayMs = 0,
+                },
             }
         )
         {
             VariesVotes = false,
         };
 
+    /// <summary>Gets the swarm in which owners fail while they log a commit, so that the next owner must replay it.</summary>
+    public static Swarm InterruptedCommits { get; } =
+        CreateRaces("commit-log-takeovers", (options, r) =>
+            options with
+            {
+                Shards = r.Pick(1, 2, 4),
+                Keys = r.Pick(2, 3, 4),
+                Operations = 24,
+                Weights = [5, 2, 0, 2, 0, 0, 0, 1],
+                MeanCallIntervalMs = r.Pick(8, 25),
+                MaxDelayMs = 3,
+                LossRate = r.Pick(0, 0.05, 0.15),
+                ExtraDelayRate = r.Pick(0, 0.1),
+                MaxExtraDelayMs = 60,
+                Faults = Faults.Heal,
+                MeanFaultIntervalMs = 40,
+                MeanDetectionDelayMs = 5,
+                TickIntervalMs = 15,
+                CommitFaultRate = r.Pick(0.2, 0.6),
+                TransactionRate = 0.5,
+                TransactionStopRate = r.Pick(0, 0, 0.03),
+                RangeReadRate = r.Pick(0, 0.3),
+                SnapshotRate = r.Pick(0, 0, 0.2),
+                Gateway = options.Gateway with { AttemptTimeoutMs = 40, BackoffMs = 5 },
+                Proposer = options.WithCommitLog(true).Proposer with { RetransmitAfterMs = 40, HandOverTimeoutMs = 20 },
+            }
+        );
+
+    /// <summary>Gets the swarm in which demotions and planned stops hand over the shards while transactions commit.</summary>
+    public static Swarm Demotions { get; } =
+        new("transaction-demotions", (options, r) =>
+            WithTransactions(r.Pick(Swarms.Demoting, Swarms.Stopping).Focus(options, r), r) with
+            {
+                Votes = r.OneIn(2) ? [2, 1, 1, 1] : [1, 1, 1],
+                MaxDelayMs = r.Pick(2, 10),
+                MaxExtraDelayMs = 200,
+                MeanCallIntervalMs = 40,
+                MeanFaultIntervalMs = r.Pick(30, 80),
+                TransactionRate = 0.5,
+            }
+        )
+        {
+            VariesVotes = false,
+        };
+
+    /// <summary>Gets the swarm in which a second cell is added while the commit log holds commits.</summary>
+    public static Swarm EndOfLog { get; } = new("commit-log-end", (options, r) =>
+        {
+            var focused = MoveSwarms.Transactions.Focus(options.WithCommitLog(true), r);
+            return focused with
+            {
+                Operations = 16,
+                CommitFaultRate = r.Pick(0, 0.3),
+                MeanCallIntervalMs = 40,
+                MeanFaultIntervalMs = r.Pick(0, 100, 200),
+                Cells = MoveSwarms.Growth.Focus(options, r).Cells! with { LateAcceptRate = r.Pick(0, 0, 0.3) },
+            };
+        }) { VariesVotes = false };
+
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring, CommitLog];
+    [
+        AllFaults,
+        LongHistories,
+        StalledClients,
+        Healthy,
+        SlotReuse,
+        DisjointKeys,
+        Purging,
+        Expiring,
+        CommitLog,
+        InterruptedCommits,
+        Demotions,
+        EndOfLog,
+    ];
 
     // Inject faults only into the clients that run transactions, so that most transactions get far enough to reach a rare race.
-    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(
-                new SimOptions
+    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
+        new(name, (options, r) =>
+            focus(
+                options.WithDefaultScenario() with
                 {
                     Votes = [1, 1, 1],
                     Keys = 2,
@@ -182,7 +261,11 @@ internal static class TransactionSwarms
                     LockTimeoutMs = 40,
                 },
                 r
-            )) { VariesVotes = false };
+            )
+        )
+        {
+            VariesVotes = false,
+        };
 
     private static SimOptions WithTransactions(SimOptions options, SimRandom r)
     {

@@ -61,7 +61,7 @@ internal static class TreeSwarms
 
     // Inject faults only into the code that runs B-tree operations, so that most operations get far enough to reach a rare race.
     private static SimOptions CreateRaces(SimOptions options, SimRandom r) =>
-        new()
+        options.WithDefaultScenario() with
         {
             Votes = [1, 1, 1],
             Operations = 24,
