@@ -415,6 +415,7 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
+        // Held requests arrived before the waiting ones, so they start first. This also ends the hand-overs of a pause.
         Proposer.ResumeHeldRequests();
         if (_onPaused is not null && _context.HandOvers.IsSettled)
         {
@@ -424,15 +425,16 @@ internal sealed class Coordinator
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);
+        // The next large request may be due. Remote clients get the turn first, because their requests expire sooner.
         _clientRequests.StartWaiting(_context.NowMs);
-        Gateway.StartWaiting(); // Large requests are paced, and the next one may be due now.
-        _clientRequests.StartWaiting(_context.NowMs);
+        Gateway.StartWaiting();
         RunLocally();
+        // No request starts from here on, so that one Confirm call covers all reads of the batch.
         Proposer.Flush();
         Proposer.Refreshes.Complete(output);
         output.HandOvers = _context.HandOvers.TakeMessages();
         var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
-        _context.ContendedKeys.Extend(writes);
+        _context.ContendedKeys.Extend(writes); // Only the last write of a key in the batch needs the extended list.
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
         var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);
         SendToReplicas(otherMembers, delayed);

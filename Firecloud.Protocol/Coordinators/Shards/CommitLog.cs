@@ -7,7 +7,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
-/// <summary>Writes the commits of one coordinator to the log slots, and replays the log before a shard is opened.</summary>
+/// <summary>Writes the commits of one coordinator to the log slots, and keeps them until their keys have them.</summary>
 /// <param name="context">The state that all shard owners share.</param>
 /// <param name="getOwner">Returns the state of a shard.</param>
 internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> getOwner)
@@ -19,7 +19,6 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     private const int ClearAfterMs = 50;
 
     private readonly List<LogSlot> _slots = [];
-    private readonly List<Opening> _openings = [];
     private readonly Queue<LoggedCommit> _waiting = new();
     private long _lastChosenMs = long.MinValue;
     private bool _expectsCommit;
@@ -27,48 +26,47 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     /// <summary>Gets the state of the shard that contains the log slots. Its ballot is the log ballot.</summary>
     public ShardOwner Owner => field ??= getOwner(LogSlots.Shard);
 
+    public Takeover Takeover => field ??= new Takeover(context, this);
+
     /// <inheritdoc cref="Placement.LogsCommits"/>
     public bool AcceptsCommits { get; } = context.Configuration.Placement.LogsCommits;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => _openings.Count == 0 && _waiting.Count == 0 && _slots.TrueForAll(slot => slot.IsClear);
+    public bool IsIdle => Takeover.IsIdle && _waiting.Count == 0 && IsEmpty;
+
+    public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
+
+    public bool IsEmpty => _slots.TrueForAll(slot => slot.IsClear);
 
     /// <summary>Gets a value indicating whether giving up the log would leave the outcome of a request open.</summary>
     public bool HasUndecidedWrites =>
         _waiting.Count > 0 || _slots.Exists(slot => slot.Commits.Count > 0) || Shards.Any(shard => shard.HasUndecidedWrites);
 
-    private IEnumerable<ShardOwner> Shards => Enumerable.Range(0, context.Configuration.Shards).Select(getOwner);
+    public IEnumerable<ShardOwner> Shards => Enumerable.Range(0, context.Configuration.Shards).Select(getOwner);
 
     public ShardOwner GetOwner(Key key) => getOwner(key.Shard(context.Configuration.Shards));
 
-    /// <summary>Starts to open a shard. Only the holder of the log ballot may own shards, and it takes all of them.</summary>
-    public void OnBallotAcquired(ShardOwner owner)
+    /// <summary>Starts to read the slots under a new log ballot.</summary>
+    public void Load()
     {
-        _openings.Add(new Opening(owner, context.Calls.StartConfirm(owner)));
-        if (owner != Owner)
-        {
-            Owner.BecomeOwner();
-            return;
-        }
+        Invariant.That(_slots.Count == 0);
         _slots.AddRange(LogSlots.Keys.Take(context.Limits.LogSlots).Select(key => new LogSlot(this, Owner.Load(key))));
-        foreach (var shard in Shards)
-            shard.BecomeOwner();
     }
 
-    /// <summary>Handles the loss of a shard. The loss of the log ballot ends the ownership of all shards.</summary>
-    public void OnStepDown(ShardOwner owner, ReplyStatus unsentStatus)
+    /// <summary>Returns true if a write of a slot that started before the given call is not chosen yet.</summary>
+    public bool IsWriting(QuorumCall before) => _slots.Exists(slot => slot.PendingCallId < before.Id);
+
+    /// <inheritdoc cref="LogSlot.Replay"/>
+    public void Replay(ShardOwner owner) => _slots.ForEach(slot => slot.Replay(owner));
+
+    /// <summary>Discards the slots and responds to their commits, because the log ballot has been lost.</summary>
+    public void Abandon(ReplyStatus unsentStatus)
     {
-        _openings.RemoveAll(opening => opening.Owner == owner);
-        if (owner != Owner)
-            return;
         foreach (var commit in _slots.SelectMany(slot => slot.Commits))
             commit.Abandon(ReplyStatus.Deposed);
         while (_waiting.TryDequeue(out var commit))
             commit.Abandon(unsentStatus);
         _slots.Clear();
-        _openings.Clear();
-        foreach (var shard in Shards)
-            shard.StepDown(unsentStatus);
     }
 
     public void Add(LoggedCommit commit)
@@ -97,8 +95,7 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
             if (slot.Advance(context.NowMs))
                 Complete(slot);
         }
-        if (_openings.Count > 0 && _slots.TrueForAll(slot => slot.IsLoaded))
-            AdvanceOpenings();
+        Takeover.Advance();
         while (_waiting.Count > 0 && FindFreeSlot() is { } free)
             Write(free);
         if (_waiting.Count > 0)
@@ -148,39 +145,5 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
         }
         if (commits.Count > 0)
             slot.Write(commits);
-    }
-
-    // The log ballot is confirmed after the shard's ballot. Any later holder of the log then takes a higher ballot for the shard,
-    // and any commit of an earlier holder is in the log or never takes effect.
-    private void AdvanceOpenings()
-    {
-        ConfirmCall? logConfirm = null;
-        foreach (var opening in _openings)
-        {
-            if (opening is { ShardConfirm.IsDone: true, LogConfirm: null })
-                opening.LogConfirm = logConfirm ??= context.Calls.StartConfirm(Owner);
-            if (opening.HasReplayed || opening.LogConfirm is not { IsDone: true } confirm)
-                continue;
-            if (_slots.Exists(slot => slot.IsWritingSince(before: confirm)))
-                continue;
-            _slots.ForEach(slot => slot.Replay(opening.Owner));
-            opening.HasReplayed = true;
-        }
-        // No shard can move before the configuration key is served, so the log is then empty.
-        if (!AcceptsCommits && !_slots.TrueForAll(slot => slot.IsClear))
-            return;
-        foreach (var opening in _openings.FindAll(opening => opening.HasReplayed))
-        {
-            opening.Owner.Open();
-            context.Outbox.Announce(opening.Owner);
-        }
-        _openings.RemoveAll(opening => opening.HasReplayed);
-    }
-
-    private sealed record Opening(ShardOwner Owner, ConfirmCall ShardConfirm)
-    {
-        public ConfirmCall? LogConfirm { get; set; }
-
-        public bool HasReplayed { get; set; }
     }
 }

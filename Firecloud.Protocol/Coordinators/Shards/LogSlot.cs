@@ -38,8 +38,8 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
     /// <summary>Gets the monotonic time at which the slot was last chosen, in milliseconds.</summary>
     public long ChosenMs { get; private set; }
 
-    /// <summary>Returns true if a write of the slot that started before the given call is not chosen yet.</summary>
-    public bool IsWritingSince(QuorumCall before) => _call?.Id < before.Id;
+    /// <summary>Gets the ID of the call that is writing the slot, or null if the slot is chosen.</summary>
+    public ulong? PendingCallId => _call?.Id;
 
     /// <summary>Follows the progress of the slot's calls.</summary>
     /// <returns>True if <see cref="Commits"/> have just been chosen.</returns>
@@ -49,6 +49,9 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
             OnLoaded();
         while (_unstored.TryPeek(out var write) && write.CheckStored())
             _unstored.Dequeue();
+        // The slot stays occupied until a lost shard has replayed its writes, so do not wait for a request to take the shard.
+        if (_unstored.TryPeek(out var blocking))
+            log.Takeover.Start(blocking.Owner);
         if (_call is null || state.ChosenUpTo < _call.Record.Version)
             return false;
         if (!_hasWrites || Commits.Count > 0)
@@ -61,6 +64,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
     /// <summary>Replaces the contents of a free slot.</summary>
     public void Write(List<LoggedCommit> commits)
     {
+        Invariant.That(IsFree && Commits.Count == 0);
         Commits = commits;
         foreach (var write in commits.SelectMany(commit => commit.Writes))
             _unstored.Enqueue(write);
@@ -74,6 +78,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
     /// <summary>Replays the writes to a shard that has a new ballot.</summary>
     public void Replay(ShardOwner owner)
     {
+        Invariant.That(IsLoaded && owner.State == ShardState.Replaying);
         foreach (var write in _unstored)
         {
             if (write.Owner == owner)
@@ -113,10 +118,9 @@ internal sealed record LoggedWrite(ShardOwner Owner, Key Key, Record Record)
         _awaited = null;
     }
 
-    /// <summary>Returns true if the write or a later one is chosen. Takes the shard again if it has been lost.</summary>
+    /// <summary>Returns true if the write or a later one is chosen.</summary>
     public bool CheckStored()
     {
-        Owner.BecomeOwner();
         if (_state is null || Owner.Ballot != _ballot || _state.PendingPrepare is not null)
             return false;
         _awaited ??= _state.Latest?.Version ?? RecordVersion.None; // A key is evicted only after its writes are chosen.

@@ -134,6 +134,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     private void Hold(ShardOwner owner, KeyState state, RecordVersion version, Request request, in Decision decision)
     {
         var write = new LoggedWrite(owner, state.Key, state.Latest!.Apply(version, request.Id, decision));
+        Invariant.That(owner.IsOpen && !state.IsCommitting);
         state.IsCommitting = true;
         Writes.Add(write);
         _held.Add(new HeldKey(owner, state, write, request));
@@ -144,6 +145,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     {
         foreach (var (_, state, write, _) in _held)
         {
+            Invariant.That(write is null ? state.CommittingReaders > 0 : state.IsCommitting);
             if (write is null)
                 state.CommittingReaders--;
             else

@@ -33,7 +33,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public Ballot HighestSeen => _ballot.HighestSeen;
 
     /// <summary>Gets the coordinator's current ballot, or the empty ballot if it does not own the shard.</summary>
-    public Ballot Ballot => _ballot.Current;
+    public Ballot Ballot => IsOwner ? _ballot.Local : Ballot.None;
 
     /// <inheritdoc cref="ShardBallot.Next" path="/summary"/>
     public Ballot NextBallot => _ballot.Next;
@@ -41,10 +41,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Gets or sets the last ballot whose holder this coordinator has waited for in a hand-over.</summary>
     public Ballot ReleasedBallot { get; set; }
 
-    public bool IsOwner => _ballot.IsOwner;
+    public ShardState State { get; private set; }
 
-    /// <summary>Gets a value indicating whether this node owns the shard and has replayed the commit log for it.</summary>
-    public bool IsOpen { get; private set; }
+    public bool IsOwner => State != ShardState.NotOwned;
+
+    public bool IsOpen => State == ShardState.Open;
 
     /// <summary>Gets the shard whose ballot determines the owner: that of the commit log, or else this one.</summary>
     public ShardOwner Governing => context.Log?.Owner ?? this;
@@ -132,10 +133,17 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             _waitingForOpen.Add(new PendingOperation(request, origin, isFirstAttempt));
     }
 
+    /// <summary>Enters the next stage of a takeover.</summary>
+    public void Become(ShardState next)
+    {
+        Invariant.That(next == State + 1);
+        State = next;
+    }
+
     /// <summary>Starts to execute requests under the current ballot.</summary>
     public void Open()
     {
-        IsOpen = true;
+        Become(ShardState.Open);
         foreach (var pending in _waitingForOpen)
         {
             if (context.Calls.IsFull)
@@ -144,6 +152,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
                 Execute(pending);
         }
         _waitingForOpen.Clear();
+        context.Outbox.Announce(this);
     }
 
     /// <summary>Returns the ballot to report for a request that was not executed. A redirect follows that ballot.</summary>
@@ -165,7 +174,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void ObserveBallot(Ballot ballot)
     {
-        if (_ballot.Observe(ballot))
+        _ballot.Observe(ballot);
+        if (Ballot < HighestSeen)
             StepDown();
     }
 
@@ -173,15 +183,20 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// Gives up the ownership of the shard. Requests that have written nothing are redirected. For each in-flight write, the
     /// gateway is notified that the write may or may not have been applied.
     /// </summary>
-    public void StepDown() => StepDown(ReplyStatus.Redirect);
-
-    /// <inheritdoc cref="StepDown()"/>
     /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
-    public void StepDown(ReplyStatus unsentStatus)
+    public void StepDown(ReplyStatus unsentStatus = ReplyStatus.Redirect)
     {
-        if (!_ballot.TryRelease())
-            return;
-        IsOpen = false;
+        if (IsOwner && context.Log is { } log)
+            log.Takeover.End(this, unsentStatus);
+        else if (IsOwner)
+            ReleaseBallot(unsentStatus);
+    }
+
+    /// <summary>Performs the part of <see cref="StepDown"/> that concerns only this shard.</summary>
+    public void ReleaseBallot(ReplyStatus unsentStatus)
+    {
+        Invariant.That(IsOwner);
+        State = ShardState.NotOwned;
         foreach (var pending in _waitingForOpen)
             context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, unsentStatus));
         _waitingForOpen.Clear();
@@ -192,7 +207,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Replies.Abandon(state, unsentStatus);
         _keys.Clear();
         _reorderedAttempts.Clear();
-        context.Log?.OnStepDown(this, unsentStatus);
     }
 
     /// <summary>
@@ -335,14 +349,22 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void BecomeOwner()
     {
-        if (!_ballot.TryAcquire())
+        context.Log?.Takeover.Start(this);
+        if (IsOwner)
             return;
+        AcquireBallot();
+        State = ShardState.Open; // There is no log to replay.
+    }
+
+    /// <summary>Performs the part of <see cref="BecomeOwner"/> that concerns only this shard.</summary>
+    public void AcquireBallot()
+    {
         Invariant.That(_keys.Count == 0);
+        Become(ShardState.ConfirmingShard);
+        _ballot.Acquire();
         _consecutiveReads = 0;
         _reclaimCall = null;
         _leaseStarts.OnBallotAcquired();
-        IsOpen = context.Log is null;
-        context.Log?.OnBallotAcquired(this);
     }
 
     /// <summary>
@@ -369,6 +391,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     private void Execute(PendingOperation pendingOperation)
     {
+        Invariant.That(IsOpen);
         var state = _keys.GetOrAdd(pendingOperation.Request.Key);
         state.AccessCount = Math.Min(state.AccessCount + 1, 2);
         // A request must not overtake requests that are waiting for a Prepare call, because writes to one key execute in arrival
@@ -597,6 +620,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     private AcceptCall StartAccept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
+        Invariant.That(IsOwner && record.Version.Ballot == Ballot);
         context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
         state.Latest = record;
         if (record.Modified == record.Version)

@@ -82,13 +82,13 @@ internal static class CommitLogMutants
         Create(
             "OpenWithoutLogConfirm",
             "An owner opens a shard without confirming the log ballot.",
-            new Patch("logConfirm ??= context.Calls.StartConfirm([|Owner|])", "opening.Owner"),
+            new Patch("logConfirm ??= context.Calls.StartConfirm([|log.Owner|])", "opening.Owner"),
             "Deposed_holder_of_the_log_cannot_open_a_shard"
         ),
         Create(
             "OpenDuringCommit",
             "An owner opens a shard while a commit is being logged.",
-            new Patch("[|slot.IsWritingSince(before: confirm)|]", "false"),
+            new Patch("[|log.IsWriting(opening.Confirm)|]", "false"),
             "Shard_stays_closed_until_the_commits_in_flight_are_chosen"
         ),
         Create(
@@ -142,7 +142,7 @@ internal static class CommitLogMutants
         Create(
             "MoveBeforeLogIsEmpty",
             "A cell can seal a shard while the log has writes.",
-            new Patch("[|!AcceptsCommits|] && !_slots.TrueForAll(slot => slot.IsClear)", "false"),
+            new Patch("[|!log.AcceptsCommits|] && !log.IsEmpty", "false"),
             "Cell_serves_nothing_until_its_log_is_empty_after_a_second_cell_has_been_added"
         ) with
         {
