@@ -44,7 +44,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // The state of the current transaction.
     private readonly List<(Pipeline Pipeline, GroupCommand Command)> _batch = [];
     private OperationResult? _result;
-    private Transaction? _transaction;
+    private TransactionAttempt? _lastAttempt;
     private bool _mustRunAlone; // The first command must start again in a transaction of its own.
 
     /// <summary>Gets the pipelines that have not completed.</summary>
@@ -66,7 +66,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         _batch
             .Select(entry => entry.Command)
             .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
-            .Where(command => _transaction is null || _transaction.GetResult(command.Part).Kind == ResultKind.Done);
+            .Where(command => _lastAttempt is null || _lastAttempt.Committer.GetResult(command.Part).Kind == ResultKind.Done);
 
     /// <summary>Adds a pipeline to a group that has not started.</summary>
     public void Add(Pipeline pipeline) => _pipelines.Add(pipeline);
@@ -113,7 +113,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             return false;
         Workspace = new Workspace(context, _pipelines[0], timeoutMs) { RemainingCommands = GetRemainingCommands() };
         _result = null;
-        _transaction = null;
+        _lastAttempt = null;
         _mustRunAlone = false;
         var freeBytes = context.Limits.MaxCommitBytes / 2;
         foreach (var pipeline in _pipelines)
@@ -182,7 +182,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (_result is not null)
                 yield break;
             key.Reset(state);
-            foreach (var phase in Evaluate([key], isChecked: true))
+            foreach (var phase in Evaluate([key], isValidated: true))
                 yield return phase;
             if (_mustRunAlone)
                 yield break;
@@ -227,6 +227,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         var hasPhase = phases.MoveNext();
         for (; hasPhase && transaction.Result is null; hasPhase = phases.MoveNext())
         {
+            var attempt = transaction.Attempt!;
             // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
             // safe because separate commands need not commit atomically.
             var isRetryWithoutLocks = !first.MayLock && transaction.Attempts > 1;
@@ -252,12 +253,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     continue;
                 evaluations++;
                 Workspace.WantsHints = evaluations > MaxEvaluationsWithoutHints;
-                foreach (var phase in Evaluate(transaction.Keys, transaction.IsChecked))
+                foreach (var phase in Evaluate(transaction.Keys, attempt.IsValidated))
                     yield return phase;
                 // A refused command may have used up a time limit, so its next evaluation must be the last.
                 transaction.NeedsSnapshot |= _batch.Exists(entry => entry.Command.Abort is { Kind: ResultKind.Refused });
-                transaction.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
-                transaction.IsBatch = _batch.Count > 1;
+                attempt.Committer.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
+                attempt.Committer.IsBatch = _batch.Count > 1;
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
                 if (_mustRunAlone)
                     transaction.Abort(FailureResults.Cancelled);
@@ -265,7 +266,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     Workspace.AcquireGuesses(transaction);
             }
         }
-        _transaction = transaction;
+        _lastAttempt = transaction.Attempt;
         _result = transaction.Result!.Value;
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
@@ -275,7 +276,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     }
 
     // Evaluates the batch in order. Commands that exceed the transaction's limits are left for the next transaction.
-    private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys, bool isChecked)
+    private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys, bool isValidated)
     {
         Workspace.Reset(keys);
         _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
@@ -311,7 +312,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             pipeline.IsDeferred = command.IsDeferred;
             command.HasWrites = Workspace.HasWrites;
             // Make the refusal final, so that retries skip the command, unless it ran on a state that may never have existed.
-            if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && isChecked && !Workspace.HasGuesses)
+            if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && isValidated && !Workspace.HasGuesses)
                 command.Result = command.Abort;
         }
         if (count == _batch.Count || _mustRunAlone)
@@ -351,7 +352,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (command.IsDeferred && result.Kind != ResultKind.Refused)
                 continue;
             pipeline.CompletedCount++;
-            var own = _transaction is null || result.Kind == ResultKind.Refused ? result : _transaction.GetResult(command.Part);
+            var own =
+                _lastAttempt is null || result.Kind == ResultKind.Refused
+                    ? result
+                    : _lastAttempt.Committer.GetResult(command.Part);
             command.Result ??= own.Kind switch
             {
                 ResultKind.Done => command.Abort ?? OperationResult.Applied,
@@ -394,7 +398,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         {
             for (var i = 0; i < command.Keys.Count && command.Result is null; i++)
             {
-                var outage = _transaction?.FindOutage(command.Keys[i].Key);
+                var outage = _lastAttempt?.FindOutage(command.Keys[i].Key);
                 command.Result = outage?.Reason == reason ? outage : null;
                 hasRefused |= command.Result is not null;
             }

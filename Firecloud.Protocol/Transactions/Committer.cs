@@ -7,16 +7,22 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>Commits a transaction attempt whose writes have been computed, and removes its locks.</summary>
-/// <param name="transaction">The transaction, which receives the result and the failures.</param>
-/// <param name="context">The state that the client's transactions share.</param>
-/// <param name="parts">The parts of the current attempt.</param>
-internal sealed class Committer(Transaction transaction, TransactionContext context, List<TransactionPart> parts)
+internal sealed class Committer(TransactionAttempt attempt, TransactionContext context)
 {
     // The timeout for committing the deciding part (leader) of a cross-cell transaction, and again for reading its outcome. The
     // sum must stay below LeaderGraceMs, after which shard owners may abort the other, prepared parts.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
 
     private bool _freesSpace;
+
+    /// <summary>Gets or sets a value indicating whether the locks must still be held when the result is available.</summary>
+    public bool KeepsLocks { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the transaction consists of several independent commands.</summary>
+    public bool IsBatch { get; set; }
+
+    /// <summary>Gets the result of the commit, or null if the attempt has certainly not committed.</summary>
+    public OperationResult? Result { get; private set; }
 
     private TransactionRules Rules => context.Rules.Transactions;
 
@@ -25,7 +31,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     /// whole.
     /// </summary>
     public OperationResult GetResult(int part) =>
-        parts.Find(each => each.Id == part) switch
+        attempt.Parts.Find(each => each.Id == part) switch
         {
             { Outcome: ResultKind.Unknown } unknown => OperationResult.Unknown(
                 $"The commit was sent{DescribeCell(" to", unknown.Slot!.Key)}, but its outcome could not be read. Either all "
@@ -51,13 +57,13 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     {
         var totalBytes = 0L;
         var hasShrunk = false;
-        foreach (var key in transaction.Keys)
+        foreach (var key in attempt.Keys)
         {
             if (!key.HasChanges)
                 continue;
             var bytes = key.Changes.GrowthBytes;
             var removesElement = bytes < 0 && key.Read.ValueKind != ValueKind.String;
-            if (removesElement && !transaction.IsBatch)
+            if (removesElement && !IsBatch)
                 return true;
             var addsRecord = key.Read.Value is null && key.Changes.Current is { Value: not null, ValueKind: not ValueKind.List };
             totalBytes += addsRecord ? bytes + key.Key.Length + CommitRecord.MaxWriteOverheadBytes : bytes;
@@ -68,33 +74,34 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
 
     public IEnumerable<Phase> Commit()
     {
-        var writers = parts.FindAll(part => part.Keys.Exists(key => key.HasChanges));
+        var writers = attempt.Parts.FindAll(part => part.Keys.Exists(key => key.HasChanges));
         if (writers.Count == 0)
         {
-            transaction.Result = OperationResult.Applied;
+            Result = OperationResult.Applied;
             yield break;
         }
         _freesSpace = FreesSpace();
         if (writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor)))
         {
-            foreach (var phase in new PageWriter(transaction, context, _freesSpace).Run())
+            foreach (var phase in new PageWriter(attempt, context, _freesSpace).Run())
                 yield return phase;
         }
-        if (!transaction.TryContinueAttempt())
+        if (!attempt.TryContinue())
             yield break;
         var leader = writers[0];
         var followers = writers[1..];
         var writes = writers.ConvertAll(part => Propose(part, leader));
-        if (transaction.Result is not null)
+        if (attempt.HasFailed)
             yield break;
-        if (transaction.UsesLog && !TryProposeToLog(leader, writes))
+        if (attempt.Mode == CommitMode.Log && !TryProposeToLog(leader, writes))
             yield break;
+        attempt.BeginCommit();
         if (followers.Count > 0)
         {
-            var prepare = new Phase(writes[1..], transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            var prepare = new Phase(writes[1..], attempt.RemainingUntilCommitMs) { IsUrgent = true };
             yield return prepare;
             OnPrepared(followers, prepare.Results);
-            if (!transaction.TryContinueAttempt())
+            if (!attempt.TryContinue())
                 yield break;
         }
         foreach (var phase in CommitLeader(leader, writes[0], followers.Count > 0 ? LeaderTimeoutMs : int.MaxValue))
@@ -106,7 +113,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             foreach (var phase in CommitFollowers(leader, followers))
                 yield return phase;
         }
-        transaction.Result = GetResult(leader.Id);
+        Result = GetResult(leader.Id);
     }
 
     private (Key, Operation) Propose(TransactionPart part, TransactionPart leader)
@@ -116,7 +123,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
         var (slot, operation) = CreateSlotWrite(part, record);
         if (Validate(writes, operation.Value!.Length) is { } error)
-            transaction.Result = OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+            attempt.Abort(OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written."));
         return (slot, operation);
     }
 
@@ -124,56 +131,56 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private bool TryProposeToLog(TransactionPart part, List<(Key, Operation)> writes)
     {
         var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen));
-        var commit = (part.Proposal! with { Reads = [.. reads], KeepsLocks = transaction.KeepsLocks }).Encode();
+        var commit = (part.Proposal! with { Reads = [.. reads], KeepsLocks = KeepsLocks }).Encode();
         writes[0] = (part.Slot!.Key, TransactionStep.CreateCommit(part.Slot.Version, commit) with { FreesSpace = _freesSpace });
         if (context.Limits.ValidateCommit(commit.Length) is not null)
-            transaction.StopSpeculating();
-        return !transaction.HasFailed;
+            attempt.StopSpeculating();
+        return !attempt.HasFailed;
     }
 
     private void OnPrepared(List<TransactionPart> followers, OperationResult[] results)
     {
         foreach (var (part, result) in followers.Zip(results))
         {
-            if (transaction.HasSucceeded(result, part.Slot!.Key, part))
+            if (attempt.HasSucceeded(result, part.Slot!.Key, part))
                 part.Slot.Version = result.Version;
             part.ReusesSlot = false;
         }
         if (Array.Exists(results, result => result is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }))
-            transaction.OnAbortedByOwner();
+            attempt.OnAbortedByOwner();
     }
 
     private IEnumerable<Phase> CommitLeader(TransactionPart leader, (Key, Operation) write, int maxMs)
     {
-        var commit = new Phase([write], Math.Min(transaction.RemainingMs, maxMs)) { IsUrgent = true };
+        var commit = new Phase([write], Math.Min(attempt.RemainingMs, maxMs)) { IsUrgent = true };
         yield return commit;
         if (commit.Results[0].Kind == ResultKind.Unknown)
         {
             // Without replicated locks, a late commit could take effect after the connection's next command.
-            leader.UnknownCommit = transaction.UsesLog ? commit.Results[0].UnknownWrite : null;
-            foreach (var phase in DetermineOutcome(leader, Math.Min(transaction.RemainingMs, maxMs)))
+            leader.UnknownCommit = attempt.Mode == CommitMode.Log ? commit.Results[0].UnknownWrite : null;
+            foreach (var phase in DetermineOutcome(leader, Math.Min(attempt.RemainingMs, maxMs)))
                 yield return phase;
         }
         else if (commit.Results[0].Reason == RefusalCode.TimedOut && commit.TimeoutMs == maxMs)
         {
-            transaction.HasFailed = true; // Only the shorter commit timeout has expired, so there is time to retry.
+            attempt.Fail(); // Only the shorter commit timeout has expired, so there is time to retry.
         }
-        else if (transaction.HasSucceeded(commit.Results[0], leader.Slot!.Key, leader))
+        else if (attempt.HasSucceeded(commit.Results[0], leader.Slot!.Key, leader))
         {
-            transaction.OnSlotWritten(leader, commit.Results[0]);
+            attempt.OnSlotWritten(leader, commit.Results[0]);
             leader.Outcome = ResultKind.Done;
         }
         else if (commit.Results[0].Outcome == Outcome.TooLarge)
         {
-            transaction.StopSpeculating();
+            attempt.StopSpeculating();
         }
         else if (commit.Results[0].Outcome == Outcome.Conflict)
         {
-            transaction.OnCommitRejected();
+            attempt.OnCommitRejected();
         }
         else if (commit.IsDone)
         {
-            transaction.OnAbortedByOwner();
+            attempt.OnAbortedByOwner();
         }
     }
 
@@ -182,18 +189,18 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     private IEnumerable<Phase> CommitFollowers(TransactionPart leader, List<TransactionPart> followers)
     {
         var writes = followers.ConvertAll(part => CreateSlotWrite(part, part.Proposal!));
-        var commit = new Phase(writes, Math.Max(transaction.RemainingMs, LeaderTimeoutMs)) { IsUrgent = true };
+        var commit = new Phase(writes, Math.Max(attempt.RemainingMs, LeaderTimeoutMs)) { IsUrgent = true };
         yield return commit;
         foreach (var (part, result) in followers.Zip(commit.Results))
         {
             if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
             {
-                transaction.OnSlotWritten(part, result);
+                attempt.OnSlotWritten(part, result);
                 part.Outcome = ResultKind.Done;
                 continue;
             }
             leader.ReusesSlot = false; // Shard owners may still need the leader's commit slot to resolve this part's locks.
-            var availableMs = result.Kind == ResultKind.Done ? commit.TimeoutMs : transaction.RemainingMs;
+            var availableMs = result.Kind == ResultKind.Done ? commit.TimeoutMs : attempt.RemainingMs;
             foreach (var phase in DetermineOutcome(part, availableMs))
                 yield return phase;
         }
@@ -226,13 +233,13 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
     public IEnumerable<Phase> Finish(long timeoutMs)
     {
         List<(Key, Operation)> requests = [];
-        foreach (var part in parts)
+        foreach (var part in attempt.Parts)
         {
             // Keep the locks if the outcome is unknown, because the commit may still arrive. LockResolver removes them later.
             if (part.Lock is null || part.Outcome == ResultKind.Unknown)
                 continue;
-            var isLogged = part.Outcome == ResultKind.Done && transaction.UsesLog;
-            if (isLogged && !transaction.KeepsLocks)
+            var isLogged = part.Outcome == ResultKind.Done && attempt.Mode == CommitMode.Log;
+            if (isLogged && !KeepsLocks)
                 continue;
             var commit = part.Outcome == ResultKind.Done && !isLogged ? part.Proposal : null;
             var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
@@ -245,7 +252,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         if (Array.Exists(finish.Results, result => result.IsThrottled))
             context.OnThrottled();
         if (!finish.IsDone)
-            parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
+            attempt.Parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
     }
 
     private string DescribeCell(string preposition, Key key) =>

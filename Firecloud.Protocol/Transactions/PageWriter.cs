@@ -4,10 +4,10 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>Encodes the roots of the B-trees that a transaction attempt has changed, and stores their new pages.</summary>
-/// <param name="transaction">The transaction, which holds the locks of the keys and receives the failures.</param>
+/// <param name="attempt">The attempt, which holds the locks of the keys and receives the failures.</param>
 /// <param name="context">The state that the client's transactions share.</param>
 /// <param name="freesSpace">The value of <see cref="Operation.FreesSpace"/> for the pages.</param>
-internal sealed class PageWriter(Transaction transaction, TransactionContext context, bool freesSpace)
+internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext context, bool freesSpace)
 {
     // A conservative estimate of the write throughput for B-tree pages.
     private const long BytesPerMs = 16 << 10;
@@ -29,8 +29,8 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     public IEnumerable<Phase> Run()
     {
         EncodeRoots();
-        transaction.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
-        while (_pages.Count > 0 && transaction.TryContinueAttempt())
+        attempt.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
+        while (_pages.Count > 0 && attempt.TryContinue())
         {
             List<(PageAddress Address, int Height, byte[] Value)> round = [];
             var bytes = 0;
@@ -42,17 +42,18 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
             var requests = round.ConvertAll(page =>
                 (page.Address.ToKey(), Operation.Put(page.Value) with { FreesSpace = freesSpace })
             );
-            var puts = new Phase(requests, transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            var puts = new Phase(requests, attempt.RemainingUntilCommitMs) { IsUrgent = true };
             yield return puts;
             foreach (var (page, result) in round.Zip(puts.Results))
             {
                 if (result.Kind == ResultKind.Unknown)
                     _pages.Enqueue(page);
-                else if (transaction.HasSucceeded(result, page.Address.Collection))
+                else if (attempt.HasSucceeded(result, page.Address.Collection))
                     context.Pages?.Add(page.Address, TreeNode.Decode(page.Value, page.Height));
             }
         }
-        transaction.HasFailed |= _pages.Count > 0;
+        if (_pages.Count > 0)
+            attempt.Fail();
     }
 
     // Encodes the changed B-tree roots. Nodes stored inline in a root move to separate pages if they do not fit into the commit
@@ -61,9 +62,9 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     {
         var limits = context.Limits;
         var freeBytes = limits.MaxCommitBytes - CommitRecord.MaxWriteOverheadBytes;
-        foreach (var key in transaction.Keys.Where(key => key.HasChanges))
+        foreach (var key in attempt.Keys.Where(key => key.HasChanges))
             freeBytes -= key.Key.Length + (key.Changes.Current.Value?.Length ?? 0) + CommitRecord.MaxWriteOverheadBytes;
-        foreach (var key in transaction.Keys.Where(IsNeededFor))
+        foreach (var key in attempt.Keys.Where(IsNeededFor))
         {
             if (key.Changes.ChangedTree is not { } root)
                 continue;

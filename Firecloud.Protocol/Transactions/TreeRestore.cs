@@ -36,16 +36,21 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// <param name="timeoutMs">The timeout of the transaction, in milliseconds.</param>
     /// <param name="priority">The priority of the transaction.</param>
     public IEnumerable<Phase> CommitRegistered(Operation put, RunningBackup registration, int timeoutMs, long priority) =>
-        Commit(put, transaction => Verify(transaction, registration), timeoutMs, priority);
+        Commit(put, attempt => Verify(attempt, registration), timeoutMs, priority);
 
     /// <summary>
     /// Stores all B-tree pages while the key is locked, and then commits the root. The lock protects the pages from garbage
     /// collection, so the restore need not register as a running backup.
     /// </summary>
     public IEnumerable<Phase> CommitWithPages(Operation put, IEnumerable<TreePage> pages, int timeoutMs, long priority) =>
-        Commit(put, transaction => PutPages(transaction, pages), timeoutMs, priority);
+        Commit(put, attempt => PutPages(attempt, pages), timeoutMs, priority);
 
-    private IEnumerable<Phase> Commit(Operation put, Func<Transaction, IEnumerable<Phase>> prepare, int timeoutMs, long priority)
+    private IEnumerable<Phase> Commit(
+        Operation put,
+        Func<TransactionAttempt, IEnumerable<Phase>> prepare,
+        int timeoutMs,
+        long priority
+    )
     {
         var target = new TransactionKey(key, mayWrite: true);
         var transaction = new Transaction(context, [target], timeoutMs, priority);
@@ -57,7 +62,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
                 yield return phase;
                 continue;
             }
-            foreach (var preparation in prepare(transaction))
+            foreach (var preparation in prepare(transaction.Attempt!))
                 yield return preparation;
             var root = TreeRoot.Decode(put.ValueKind, put.Value!) with { Id = TreeId };
             target.Run(put with { Value = root.Encode() }, int.MaxValue);
@@ -66,32 +71,29 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
 
     // Checks that the restore is still in the list of running backups. The key is locked during the check, so a garbage collector
     // that later finds the list empty also sees the outcome of the attempt.
-    private IEnumerable<Phase> Verify(Transaction transaction, RunningBackup registration)
+    private IEnumerable<Phase> Verify(TransactionAttempt attempt, RunningBackup registration)
     {
-        var list = new Phase([(context.GetBackupList(key), Operation.Get)], transaction.RemainingUntilCommitMs)
-        {
-            IsUrgent = true,
-        };
+        var list = new Phase([(context.GetBackupList(key), Operation.Get)], attempt.RemainingUntilCommitMs) { IsUrgent = true };
         yield return list;
-        if (!transaction.HasSucceeded(list.Results[0], key))
+        if (!attempt.HasSucceeded(list.Results[0], key))
             yield break;
         var found = RunningBackup.Find(list.Results[0].Value, registration.Id);
         if (!context.Rules.Transactions.IsStillRegistered((found.Id, found.Attempt), (registration.Id, registration.Attempt)))
-            transaction.Abort(Unregistered);
+            attempt.Abort(Unregistered);
     }
 
-    private IEnumerable<Phase> PutPages(Transaction transaction, IEnumerable<TreePage> pages)
+    private IEnumerable<Phase> PutPages(TransactionAttempt attempt, IEnumerable<TreePage> pages)
     {
-        transaction.ReserveLockTime(PageWriter.EstimatePutMs(pages.Select(page => page.Value)));
-        if (transaction.HasFailed)
+        attempt.ReserveLockTime(PageWriter.EstimatePutMs(pages.Select(page => page.Value)));
+        if (attempt.HasFailed)
             yield break;
         // Use a new tree ID, because garbage collection may be about to delete the pages of an earlier attempt.
         TreeId = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
         foreach (var round in pages.Select(CreatePagePut).Chunk(PageSet.MaxPagesPerRound))
         {
-            var puts = new Phase(round, transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            var puts = new Phase(round, attempt.RemainingUntilCommitMs) { IsUrgent = true };
             yield return puts;
-            if (!Array.TrueForAll(puts.Results, result => transaction.HasSucceeded(result, key)))
+            if (!Array.TrueForAll(puts.Results, result => attempt.HasSucceeded(result, key)))
                 yield break;
         }
     }

@@ -198,16 +198,15 @@ foreach (var one in all.Chunk(1))
 {
     if (!HasFailed && !one[0].IsAcquired)
     {
-        var locks = _parts.Exists(part => part.Lock is not null);
+        var locks = Parts.Exists(part => part.Lock is not null);
         var read = CreateRead(one, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
         yield return read;
         OnRead(one, read);
     }
     if (HasFailed)
         yield break;
-    var early = CreateCheck(one);
-    yield return early;
-    OnChecked(one, early);
+    foreach (var early in Check(one))
+        yield return early;
 }
 all = [];
 """
@@ -223,13 +222,13 @@ all = [];
             "UncheckedReads",
             "A transaction that writes does not check the keys that it only reads.",
             TransactionSwarms.StalledClients,
-            new Patch(BeforeCheck, "all = Array.FindAll(all, key => key.MayBeLocked || _isReadOnly);")
+            new Patch(BeforeCheck, "all = Array.FindAll(all, key => key.MayBeLocked || transaction.IsReadOnly);")
         ),
         Create(
             "UncheckedReadOnly",
             "A read-only transaction checks no keys.",
             TransactionSwarms.StalledClients,
-            new Patch(BeforeCheck, "all = _isReadOnly ? [] : all;")
+            new Patch(BeforeCheck, "all = transaction.IsReadOnly ? [] : all;")
         ),
         Create(
             "LateReadVersion",
@@ -279,7 +278,7 @@ all = [];
             TransactionSwarms.DisjointKeys,
             new Patch(
                 "[||]var finish = new Phase(requests,",
-                "if (parts.Exists(part => part.Outcome == ResultKind.Done)) transaction.ReturnSlots();"
+                "if (attempt.Parts.Exists(part => part.Outcome == ResultKind.Done)) attempt.ReturnSlots();"
             )
         ),
         Create(
@@ -299,7 +298,7 @@ all = [];
             new Patch(
                 "if (Workspace.NeedsLock) [|yield break;|]",
                 """
-                var unlocked = new Transaction(context, [key], timeoutMs, 1);
+                var unlocked = new TransactionAttempt(new Transaction(context, [key], timeoutMs, 1), context, 1);
                 foreach (var puts in new PageWriter(unlocked, context, false).Run()) yield return puts;
                 if (unlocked.HasFailed) yield break;
                 """
@@ -309,7 +308,7 @@ all = [];
             "ReusePagesAfterAbort",
             "All attempts of a transaction use the same page IDs.",
             TreeSwarms.Races,
-            new Patch("[||]EncodeRoots();", "_lastPageId = Mutation.GetFirst(transaction, _lastPageId);")
+            new Patch("[||]EncodeRoots();", "_lastPageId = Mutation.GetFirst(attempt.Keys, _lastPageId);")
         ),
         Create(
             "CommitBeforePages",

@@ -1,0 +1,378 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Where an attempt has its locks, which determines how it commits.</summary>
+internal enum CommitMode
+{
+    ReplicatedLocks, // The commit is a compare-and-set of the commit slot, and the finish phase applies the writes.
+    Log, // The locks are in the owner's memory. The owner validates the reads, logs the commit and applies the writes.
+}
+
+/// <summary>One attempt of a transaction to acquire its keys, have them evaluated, commit and remove its locks.</summary>
+internal sealed class TransactionAttempt(Transaction transaction, TransactionContext context, long priority)
+{
+    // The lock timeout grows by 1 ms per this many keys, because a large transaction holds its locks longer.
+    private const int KeysPerTimeoutMs = 4;
+
+    private State _state = State.Acquiring;
+    private OperationResult _unvalidatedResult;
+    private long _evaluationStartMs;
+    private Dictionary<Key, OperationResult>? _unavailable;
+
+    private enum State
+    {
+        Acquiring, // Keys remain to be read or locked.
+        Speculative, // The evaluation sees a state that may never have existed.
+        Validated, // The evaluation sees a consistent state.
+        Aborting, // The evaluation has produced a result that is final if the reads are valid.
+        Committing, // A commit record has been sent.
+        Failed, // The attempt can no longer commit.
+        Finishing, // The locks are being removed.
+    }
+
+    public CommitMode Mode { get; private set; }
+
+    public List<TransactionKey> Keys => transaction.Keys;
+
+    public List<TransactionPart> Parts { get; } = new(1);
+
+    public Committer Committer => field ??= new(this, context);
+
+    public bool IsValidated => _state == State.Validated;
+
+    public bool HasFailed => _state == State.Failed;
+
+    public long RemainingMs => transaction.RemainingMs;
+
+    public long RemainingUntilCommitMs => transaction.RemainingUntilCommitMs;
+
+    // Decides whether the keys acquired so far can commit through the log. An owner may still grant only replicated locks.
+    private bool MaySpeculate => transaction.PreferredMode == CommitMode.Log && Parts.Count == 1;
+
+    public IEnumerable<Phase> Run()
+    {
+        foreach (var key in Keys)
+            GetPart(key.Part).Keys.Add(key);
+        do
+        {
+            foreach (var phase in PrepareSlots())
+                yield return phase;
+            if (transaction.Result is not null)
+                break;
+            Parts.ForEach(PrepareLock);
+            foreach (var phase in ReadAndCheck())
+                yield return phase;
+            _evaluationStartMs = context.NowMs;
+            if (!HasFailed)
+                yield return Phase.Evaluation;
+        } while (_state == State.Acquiring && transaction.TryContinue());
+        // Without writes, there is no commit that would validate the reads.
+        if (_state == State.Aborting || (_state == State.Speculative && !Keys.Exists(key => key.HasChanges)))
+        {
+            foreach (var phase in Check([.. Keys]))
+                yield return phase;
+        }
+        if (_state == State.Aborting)
+            transaction.Result = _unvalidatedResult;
+        if (_state is State.Speculative or State.Validated)
+        {
+            foreach (var phase in Committer.Commit())
+                yield return phase;
+            transaction.Result ??= Committer.Result;
+        }
+        Become(State.Finishing);
+        foreach (var phase in Committer.Finish(transaction.FinishTimeoutMs))
+            yield return phase;
+        ReturnSlots();
+    }
+
+    /// <summary>Ends the transaction with the given result and without any write. Call it only before the commit.</summary>
+    /// <remarks>A result other than a refusal takes effect only after the keys have been checked.</remarks>
+    public void Abort(in OperationResult result)
+    {
+        if (_state == State.Speculative && result.Kind != ResultKind.Refused)
+        {
+            _unvalidatedResult = result;
+            Become(State.Aborting);
+            return;
+        }
+        transaction.Result = result;
+        Fail();
+    }
+
+    public void Grow(TransactionKey key)
+    {
+        Become(State.Acquiring);
+        if (!key.IsAcquired)
+        {
+            Keys.Add(key);
+            GetPart(key.Part).Keys.Add(key);
+        }
+        key.IsAcquired = key.MayBeLocked;
+    }
+
+    public void BeginCommit() => Become(State.Committing);
+
+    public void Fail() => Become(State.Failed);
+
+    // Returns true if the attempt can still commit. A transaction whose time is up receives a timeout as its result.
+    public bool TryContinue() => !HasFailed && transaction.TryContinue();
+
+    /// <summary>Returns the refusal if the attempt could not reach the key or its commit slot, and null otherwise.</summary>
+    public OperationResult? FindOutage(Key key) =>
+        _unavailable is not null && _unavailable.TryGetValue(key, out var found) ? found : null;
+
+    // Returns whether a request succeeded, and marks the attempt as failed if not. A refusal also ends the transaction, which has
+    // written nothing yet. Pass a transaction part if the failure would affect all of that part's keys.
+    public bool HasSucceeded(in OperationResult result, Key key, TransactionPart? part = null)
+    {
+        if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+            return true;
+        Fail();
+        RecordFailure(result, key, part);
+        return false;
+    }
+
+    public void OnSlotWritten(TransactionPart part, in OperationResult result)
+    {
+        part.Slot!.Version = result.Version;
+        part.Slot.WrittenMs = context.NowMs;
+        part.ReusesSlot = true;
+    }
+
+    // Handles an abort by a shard owner, probably after a lock timeout. The owner overwrites the commit slots, so the retry uses
+    // different slots and a longer lock timeout.
+    public void OnAbortedByOwner()
+    {
+        Parts.ForEach(part => part.ReusesSlot = false);
+        transaction.DoubleLockTimeout();
+    }
+
+    // Handles a failed validation of a commit through the log. The next attempt locks all keys. If this one did, the owner has
+    // lost a lock, which cannot happen to a replicated one.
+    public void OnCommitRejected()
+    {
+        if (Keys.TrueForAll(key => key.MayBeLocked))
+            StopSpeculating();
+        Keys.ForEach(key => key.IsContended = true);
+    }
+
+    // Fails the attempt, and makes the later ones use replicated locks.
+    public void StopSpeculating()
+    {
+        Fail();
+        transaction.PreferredMode = CommitMode.ReplicatedLocks;
+    }
+
+    // Extends the lock timeout of later attempts to cover the evaluation so far plus workMs of upcoming work. Fails the current
+    // attempt early if its locks would probably expire during that work, so that the work is not done twice.
+    public void ReserveLockTime(long workMs)
+    {
+        if (Math.Min(workMs, TransactionLock.MaxTimeoutMs) > transaction.LockTimeoutMs)
+            Fail();
+        transaction.LockExtensionMs = (int)
+            Math.Min(2 * (context.NowMs - _evaluationStartMs + workMs), TransactionLock.MaxTimeoutMs);
+    }
+
+    public void ReturnSlots()
+    {
+        foreach (var part in Parts)
+        {
+            if (part.ReusesSlot)
+                context.ReturnSlot(part.Slot!);
+            part.ReusesSlot = false;
+        }
+    }
+
+    private void Become(State next)
+    {
+        var isAllowed = next switch
+        {
+            State.Acquiring => _state is State.Acquiring or State.Speculative or State.Validated,
+            State.Speculative => _state == State.Acquiring && Mode == CommitMode.Log,
+            State.Validated => _state == State.Acquiring,
+            State.Aborting => _state == State.Speculative,
+            State.Committing => _state is State.Speculative or State.Validated,
+            _ => _state != State.Finishing,
+        };
+        Invariant.That(isAllowed);
+        _state = next;
+    }
+
+    private void RecordFailure(in OperationResult result, Key key, TransactionPart? part)
+    {
+        var isUnknownAtDeadline = result.Kind == ResultKind.Unknown && RemainingUntilCommitMs <= 0;
+        var isTimeout = result.Reason == RefusalCode.TimedOut || isUnknownAtDeadline;
+        var refusal = isTimeout ? transaction.CreateTimeout() : result;
+        if (result.Kind == ResultKind.Refused)
+            transaction.Result ??= refusal;
+        if (refusal.Reason is RefusalCode.TimedOut or RefusalCode.NoQuorum or RefusalCode.NotReady)
+        {
+            _unavailable ??= [];
+            foreach (var affected in part?.Keys.Select(each => each.Key) ?? [key])
+                _unavailable[affected] = refusal;
+        }
+    }
+
+    private TransactionPart GetPart(int id)
+    {
+        foreach (var part in Parts)
+        {
+            if (part.Id == id)
+                return part;
+        }
+        Parts.Add(new TransactionPart(id));
+        return Parts[^1];
+    }
+
+    private IEnumerable<Phase> PrepareSlots()
+    {
+        while (transaction.Result is null)
+        {
+            var parts = TakeSlots();
+            if (parts is null || !transaction.MayLockReads || !transaction.TryContinue())
+                yield break;
+            var puts = parts.ConvertAll(part => (part.Slot!.Key, Operation.Put(CommitRecord.Empty)));
+            var create = new Phase(puts, RemainingUntilCommitMs) { IsCancellable = true };
+            yield return create;
+            foreach (var (part, result) in parts.Zip(create.Results))
+            {
+                if (result.Reason == RefusalCode.PermissionDenied && transaction.IsReadOnly)
+                    transaction.StopLockingReads();
+                else if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+                    OnSlotWritten(part, result);
+                else
+                    RecordFailure(result, part.Slot!.Key, part);
+            }
+        }
+    }
+
+    // Assigns commit slots, and returns the transaction parts whose slots have yet to be created, or null if there are none. A
+    // slot whose initial put failed is replaced, because that put could arrive late and overwrite a commit record.
+    private List<TransactionPart>? TakeSlots()
+    {
+        List<TransactionPart>? uncreated = null;
+        foreach (var part in Parts)
+        {
+            if (part.Slot is { Version.IsNone: false } || !part.Keys.Exists(key => key.NeedsLock))
+                continue;
+            part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap));
+            part.ReusesSlot = !part.Slot.Version.IsNone;
+            if (part.ReusesSlot)
+                continue;
+            uncreated ??= [];
+            uncreated.Add(part);
+        }
+        return uncreated;
+    }
+
+    private void PrepareLock(TransactionPart part)
+    {
+        if (part.Slot is not { Version.IsNone: false } slot)
+            return;
+        if (part.Lock is null)
+            slot.LastAttempt = context.Rules.Transactions.GetNextAttempt(slot.LastAttempt);
+        var lockTimeoutMs = Math.Min(transaction.LockTimeoutMs + (Keys.Count / KeysPerTimeoutMs), TransactionLock.MaxTimeoutMs);
+        part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
+    }
+
+    private IEnumerable<Phase> ReadAndCheck()
+    {
+        // First wait for the key that blocked the last attempt. This cannot deadlock, because no other lock is held yet.
+        if (transaction.BlockedKey is { NeedsLock: true } blocked)
+        {
+            transaction.BlockedKey = null;
+            var wait = CreateRead([blocked], TransactionStep.AlwaysWaits, isUrgent: false);
+            yield return wait;
+            OnRead([blocked], wait);
+        }
+        var holdsLock = Keys.Exists(key => key.MayBeLocked);
+        var all = Keys.ToArray();
+        var unread = Array.FindAll(all, key => !key.IsAcquired);
+        if (!HasFailed && unread.Length > 0)
+        {
+            var locks = Parts.Exists(part => part.Lock is not null);
+            var read = CreateRead(unread, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
+            yield return read;
+            OnRead(unread, read);
+        }
+        if (!HasFailed)
+            SelectMode();
+        var defersValidation = Mode == CommitMode.Log && !transaction.NeedsSnapshot;
+        // A transaction on one key takes effect at its replicated lock, and so needs no check.
+        if (!HasFailed && !defersValidation && all is not [{ MayBeLocked: true, Read.IsSpeculative: false }])
+        {
+            foreach (var phase in Check(all))
+                yield return phase;
+        }
+        if (!HasFailed)
+            Become(defersValidation ? State.Speculative : State.Validated);
+    }
+
+    // The locks that the owners have granted determine the mode. An attempt that has both kinds cannot commit.
+    private void SelectMode()
+    {
+        if (!Keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: true }))
+            return;
+        Mode = CommitMode.Log;
+        if (!MaySpeculate || Keys.Exists(key => key is { MayBeLocked: true, Read.IsSpeculative: false }))
+            StopSpeculating();
+    }
+
+    // Verifies that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys are
+    // checked too, because an unconditional write can overwrite a lock.
+    private IEnumerable<Phase> Check(TransactionKey[] all)
+    {
+        if (all.Length == 0)
+            yield break;
+        var requests = Array.ConvertAll(all, key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen)));
+        var check = new Phase(requests, RemainingUntilCommitMs) { IsUrgent = true, IsCancellable = true };
+        yield return check;
+        OnChecked(all, check);
+    }
+
+    private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
+    {
+        var isSpeculative = MaySpeculate;
+        var peek = TransactionStep.CreatePeek(waitPriority, isSpeculative);
+        var locks = Parts.ConvertAll(part =>
+            part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority, isSpeculative)
+        );
+        var requests = Array.ConvertAll(toRead, key =>
+            (key.Key, key.NeedsLock ? locks[Parts.IndexOf(GetPart(key.Part))]! : peek)
+        );
+        return new Phase(requests, RemainingUntilCommitMs) { IsUrgent = isUrgent, IsCancellable = true };
+    }
+
+    private void OnRead(TransactionKey[] read, Phase phase)
+    {
+        for (var i = 0; i < read.Length; i++)
+        {
+            var key = read[i];
+            var result = phase.Results[i];
+            key.Reset(result);
+            key.IsAcquired = true;
+            key.MayBeLocked = key.NeedsLock && result.Kind != ResultKind.Refused && result.Outcome != Outcome.Conflict;
+            var hasSucceeded = HasSucceeded(result, key.Key);
+            if (hasSucceeded || result.Outcome != Outcome.Conflict)
+                continue;
+            transaction.BlockedKey ??= key;
+            key.IsContended = transaction.MayLockReads;
+        }
+    }
+
+    private void OnChecked(TransactionKey[] checkedKeys, Phase phase)
+    {
+        var hasLostLock = false;
+        for (var i = 0; i < checkedKeys.Length; i++)
+        {
+            if (HasSucceeded(phase.Results[i], checkedKeys[i].Key))
+                continue;
+            hasLostLock |= checkedKeys[i].MayBeLocked && phase.Results[i].Kind == ResultKind.Done;
+            checkedKeys[i].IsContended = transaction.MayLockReads;
+        }
+        if (hasLostLock)
+            OnAbortedByOwner();
+    }
+}
