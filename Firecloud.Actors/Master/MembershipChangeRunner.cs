@@ -177,7 +177,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
                 planned = Plan(latest, plan);
                 return isDryRun ? null : planned.Value.Record;
             },
-            isDecided => onReply(planned?.ToReply(isDryRun, isDecided) ?? NoQuorum)
+            outcome => onReply(planned?.ToReply(isDryRun, outcome) ?? NoQuorum)
         );
         SendPending();
     }

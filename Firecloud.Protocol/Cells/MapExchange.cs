@@ -184,10 +184,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         if (_isUpdating)
             return; // Skipping this update is safe, because the map exchange is retried.
         _isUpdating = true;
-        reconfigurator.UpdateMap(change, isCommitted =>
+        reconfigurator.UpdateMap(change, outcome =>
         {
             _isUpdating = false;
-            if (isCommitted)
+            if (outcome == ChangeOutcome.Committed)
                 onCommitted();
         });
     }

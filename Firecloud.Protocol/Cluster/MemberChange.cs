@@ -14,14 +14,14 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
 {
     /// <summary>Builds the reply to the operator.</summary>
     /// <param name="isDryRun">True if the change was only planned and not proposed.</param>
-    /// <param name="isCommitted">Whether the change was committed; null if the outcome is unknown.</param>
-    public AdminReply ToReply(bool isDryRun, bool? isCommitted) =>
-        (Record, isCommitted) switch
+    /// <param name="outcome">The outcome of the proposal.</param>
+    public AdminReply ToReply(bool isDryRun, ChangeOutcome outcome) =>
+        (Record, outcome) switch
         {
             (null, _) => new AdminReply(false, Message),
             _ when isDryRun => new AdminReply(true, Message),
-            (_, true) => new AdminReply(true, Message) { Committed = Record },
-            (_, false) => new AdminReply(
+            (_, ChangeOutcome.Committed) => new AdminReply(true, Message) { Committed = Record },
+            (_, ChangeOutcome.Refused) => new AdminReply(
                 false,
                 "A concurrent membership change was committed first, or the quorum was lost; see firecloud member list. Nothing was changed."
             )

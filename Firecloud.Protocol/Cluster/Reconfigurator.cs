@@ -19,6 +19,14 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Cluster;
 
+/// <summary>The outcome of an attempt to change the configuration record.</summary>
+internal enum ChangeOutcome
+{
+    Committed,
+    Refused,
+    Unknown,
+}
+
 /// <summary>Changes the cluster's membership and votes, one step at a time.</summary>
 /// <param name="self">The member slot of the local node.</param>
 /// <param name="record">The configuration record that the local node has installed.</param>
@@ -44,8 +52,16 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     private MemberSet _activeMembers;
     private long _nowMs;
     private long _lastPollMs = long.MinValue / 2;
-    private bool _isRequestInFlight;
+    private StepState _state;
     private (ConfigurationRecord? Record, long AtMs) _lastBroadcast;
+
+    // Only one step runs at a time. ProposeChange and UpdateMap run independently of the steps.
+    private enum StepState
+    {
+        Idle,
+        Reading,
+        Committing,
+    }
 
     /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
@@ -120,7 +136,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             !_record.HasUnfinishedWork ? IdlePollIntervalMs
             : _reReplication is { IsDone: false } ? CopyingPollIntervalMs
             : PollIntervalMs;
-        if (!_isRequestInFlight && nowMs - _lastPollMs >= intervalMs)
+        if (_state == StepState.Idle && nowMs - _lastPollMs >= intervalMs)
             PollConfiguration();
     }
 
@@ -164,39 +180,32 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// <param name="change">
     /// A function that computes the next record from the latest committed record, or returns null to reject the command.
     /// </param>
-    /// <param name="onCompleted">
-    /// A callback that receives true if the change was committed, false if nothing was changed, or null if the outcome is
-    /// unknown.
-    /// </param>
-    public void ProposeChange(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<bool?> onCompleted) =>
-        ReadConfiguration(
-            (newest, version) =>
-            {
-                if (newest is null || change(newest) is not { } next)
-                    onCompleted(false);
-                else
-                    CommitRecord(newest, version, next, onCompleted);
-            }
-        );
+    /// <param name="onCompleted">A callback that receives the outcome.</param>
+    public void ProposeChange(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<ChangeOutcome> onCompleted) =>
+        ReadRecord(read =>
+        {
+            if (LearnNewestRecord(read) is { } newest && change(newest) is { } next)
+                CommitRecord(newest, read.Version, next, onCompleted);
+            else
+                onCompleted(ChangeOutcome.Refused);
+        });
 
     /// <summary>Commits a change to this cell's copy of the cluster map.</summary>
     /// <param name="change">
     /// A function that computes the next record from the latest one. It returns its argument if nothing changes, or null to
     /// give up.
     /// </param>
-    /// <param name="onCompleted">A callback that receives true if <see cref="LatestRecord"/> now contains the change.</param>
-    public void UpdateMap(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<bool> onCompleted) =>
-        ReadConfiguration(
-            (newest, version) =>
-            {
-                if (newest is null || change(newest) is not { } next)
-                    onCompleted(false);
-                else if (ReferenceEquals(next, newest))
-                    onCompleted(true);
-                else
-                    CommitRecord(newest, version, next, done => onCompleted(done == true));
-            }
-        );
+    /// <param name="onCompleted">A callback that receives the outcome. <see cref="LatestRecord"/> has a committed change.</param>
+    public void UpdateMap(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<ChangeOutcome> onCompleted) =>
+        ReadRecord(read =>
+        {
+            if (LearnNewestRecord(read) is not { } newest || change(newest) is not { } next)
+                onCompleted(ChangeOutcome.Refused);
+            else if (ReferenceEquals(next, newest))
+                onCompleted(ChangeOutcome.Committed);
+            else
+                CommitRecord(newest, read.Version, next, onCompleted);
+        });
 
     private static IEnumerable<uint> GetTargetIncarnations(ConfigurationRecord record)
     {
@@ -204,19 +213,25 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         return map.Shards.Where(shard => shard.Source?.Cell == own).Select(shard => map.FindCell(shard.Cell)!.Incarnation);
     }
 
+    private void Transition(StepState from, StepState to)
+    {
+        Invariant.That(_state == from);
+        _state = to;
+    }
+
     private void PollConfiguration()
     {
-        _isRequestInFlight = true;
+        Transition(StepState.Idle, StepState.Reading);
         _lastPollMs = _nowMs;
-        ReadConfiguration(
-            (newest, version) =>
-            {
-                _isRequestInFlight = false;
-                // A newer record must be installed first, because the step from epoch N to N + 1 must be committed in epoch N.
-                if (newest is not null && !newest.IsNewerThan(_record) && IsPreferredMember)
-                    ExecuteNextStep(newest, version);
-            }
-        );
+        ReadRecord(OnPollCompleted);
+    }
+
+    private void OnPollCompleted(OperationResult read)
+    {
+        Transition(StepState.Reading, StepState.Idle);
+        // A newer record must be installed first, because the step from epoch N to N + 1 must be committed in epoch N.
+        if (LearnNewestRecord(read) is { } newest && !newest.IsNewerThan(_record) && IsPreferredMember)
+            ExecuteNextStep(newest, read.Version);
     }
 
     private void PublishIfNewer(ConfigurationRecord newest)
@@ -253,13 +268,16 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
         if (next is null)
             return;
-        _isRequestInFlight = true;
-        // Keep the finished re-replication in case this compare-and-set fails, because it stays valid for the whole epoch.
-        CommitRecord(newest, version, next, _ =>
-        {
-            _isRequestInFlight = false;
-            _reReplication = exporting is null ? null : _reReplication;
-        });
+        Transition(StepState.Idle, StepState.Committing);
+        CommitRecord(newest, version, next, _ => OnStepCompleted(isShardMove: exporting is not null));
+    }
+
+    private void OnStepCompleted(bool isShardMove)
+    {
+        Transition(StepState.Committing, StepState.Idle);
+        // A move keeps its finished re-replication in case the compare-and-set failed, because it is valid for the whole epoch.
+        if (!isShardMove)
+            _reReplication = null;
     }
 
     private void CollectRequests(ReReplication reReplication)
@@ -269,32 +287,28 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         reReplication.Gets.Clear();
     }
 
-    // Reads the configuration record from the cluster. The locally installed record is used instead in two cases: no record is
-    // stored yet (before the first membership change), or the stored record is older than the installed one (after a forced
-    // recovery).
-    private void ReadConfiguration(Action<ConfigurationRecord?, RecordVersion> onCompleted) =>
-        SubmitRequest(Operation.Get, default, result =>
-        {
-            var newest = result.Kind == ResultKind.Done ? SelectNewestRecord(result.Value) : null;
-            // The member that committed the record may have failed before it could publish it.
-            if (newest is not null)
-                PublishIfNewer(newest);
-            onCompleted(newest, result.Version);
-        });
+    private void ReadRecord(Action<OperationResult> onCompleted) => SubmitRequest(Operation.Get, default, onCompleted);
 
-    private ConfigurationRecord SelectNewestRecord(byte[]? storedBytes) =>
-        storedBytes is not null
-        && ConfigurationCodec.Decode(storedBytes) is var record
-        && !_record.IsNewerThan(record)
-        && !record.PredatesSuspensionOf(_record.Configuration)
-            ? record
-            : _record;
+    // Returns null if the read failed. The locally installed record is used in two cases: no record is stored yet (before the
+    // first membership change), or the stored record is older than the installed one (after a forced recovery).
+    private ConfigurationRecord? LearnNewestRecord(OperationResult read)
+    {
+        if (read.Kind != ResultKind.Done)
+            return null;
+        if (read.Value is null)
+            return _record;
+        var stored = ConfigurationCodec.Decode(read.Value);
+        if (_record.IsNewerThan(stored) || stored.PredatesSuspensionOf(_record.Configuration))
+            return _record;
+        PublishIfNewer(stored); // The member that committed the record may have failed before it could publish it.
+        return stored;
+    }
 
     private void CommitRecord(
         ConfigurationRecord current,
         RecordVersion version,
         ConfigurationRecord next,
-        Action<bool?> onCompleted
+        Action<ChangeOutcome> onCompleted
     )
     {
         // The write must use a ballot of the current epoch or later. Otherwise, a quorum that has not installed the current epoch
@@ -302,14 +316,15 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         var minVersion = new RecordVersion(new Ballot(current.Configuration.Epoch, 0, 0, 0), 0);
         SubmitRequest(Operation.CompareAndSet(version, ConfigurationCodec.Encode(next)), minVersion, result =>
         {
-            var isCommitted = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
-            if (isCommitted)
+            var outcome = result switch
+            {
+                { Kind: ResultKind.Done, Outcome: Outcome.Applied } => ChangeOutcome.Committed,
+                { Kind: ResultKind.Unknown } => ChangeOutcome.Unknown,
+                _ => ChangeOutcome.Refused,
+            };
+            if (outcome == ChangeOutcome.Committed)
                 PublishIfNewer(next);
-            onCompleted(
-                isCommitted ? true
-                : result.Kind == ResultKind.Unknown ? null
-                : false
-            );
+            onCompleted(outcome);
         });
     }
 

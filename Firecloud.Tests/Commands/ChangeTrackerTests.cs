@@ -63,14 +63,14 @@ public sealed class ChangeTrackerTests
     ) => Assert.Equal(expected, $"{ChangeTracker.GetRecoveryProgress(node, CreateStatus(state)).State}");
 
     [Theory]
-    [InlineData(true, false, 200)]
-    [InlineData(false, true, 202)]
-    [InlineData(false, false, 409)]
-    [InlineData(false, null, 504)]
-    public async Task MemberEndpoint_maps_every_outcome_to_its_status_code(bool isDryRun, bool? isCommitted, int expected)
+    [InlineData(true, "Refused", 200)]
+    [InlineData(false, "Committed", 202)]
+    [InlineData(false, "Refused", 409)]
+    [InlineData(false, "Unknown", 504)]
+    public async Task MemberEndpoint_maps_every_outcome_to_its_status_code(bool isDryRun, string outcome, int expected)
     {
-        var reply = Planned.ToReply(isDryRun, isCommitted);
-        Assert.Equal(isCommitted is null, reply.IsUnknown);
+        var reply = Planned.ToReply(isDryRun, Enum.Parse<ChangeOutcome>(outcome));
+        Assert.Equal(outcome == "Unknown", reply.IsUnknown);
         var context = new DefaultHttpContext();
         await MemberEndpoints.WriteReplyAsync(context, reply);
         Assert.Equal(expected, context.Response.StatusCode);

@@ -59,9 +59,9 @@ public class MemberChangeTests
     [Fact]
     public void Reply_is_retryable_only_when_a_valid_change_conflicted_with_a_concurrent_update()
     {
-        Assert.True(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: false).IsRetryable);
-        Assert.False(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: null).IsRetryable);
-        Assert.False(new PlannedChange(null, "").ToReply(isDryRun: false, isCommitted: false).IsRetryable);
+        Assert.True(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, ChangeOutcome.Refused).IsRetryable);
+        Assert.False(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, ChangeOutcome.Unknown).IsRetryable);
+        Assert.False(new PlannedChange(null, "").ToReply(isDryRun: false, ChangeOutcome.Refused).IsRetryable);
     }
 
     [Fact]

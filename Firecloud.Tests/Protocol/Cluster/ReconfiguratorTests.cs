@@ -52,13 +52,13 @@ public class ReconfiguratorTests
     public void Reconfigurator_applies_only_one_of_two_concurrent_commands()
     {
         var cluster = new Cluster();
-        var results = new List<bool?>();
+        var results = new List<ChangeOutcome>();
         cluster.SubmitCommand(1, new MemberRequest(MembershipCommand.MoveMaster, "b:1", ""), results.Add);
         cluster.SubmitCommand(2, new MemberRequest(MembershipCommand.Remove, "d:1", ""), results.Add);
         cluster.RespondToAll(1); // Both reconfigurators read the current configuration before either one writes.
         cluster.RespondToAll(2);
         cluster.RunToCompletion();
-        Assert.Equal([true, false], results.OrderDescending());
+        Assert.Equal([ChangeOutcome.Committed, ChangeOutcome.Refused], results.Order());
         Assert.Equal(1, cluster.Installed.Configuration.Votes[3]);
     }
 
@@ -97,7 +97,7 @@ public class ReconfiguratorTests
 
         private RecordVersion Version => _sequence == 0 ? RecordVersion.None : Make.Version(1, _sequence);
 
-        public void SubmitCommand(int slot, MemberRequest request, Action<bool?>? onCompleted = null) =>
+        public void SubmitCommand(int slot, MemberRequest request, Action<ChangeOutcome>? onCompleted = null) =>
             _reconfigurators[slot]
                 .ProposeChange(newest => MemberChange.Plan(newest, request, HealthyMembers).Record, onCompleted ?? (_ => { }));
 
