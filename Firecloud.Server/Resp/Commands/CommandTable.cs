@@ -31,14 +31,11 @@ internal static class CommandTable
         .. BitCommands.All,
         .. BitFieldCommands.All,
         .. SortCommands.All,
-        .. HashCommands.All,
-        .. SetCommands.All,
-        .. SortedSetCommands.All,
-        .. SortedSetRangeCommands.All,
-        .. ListCommands.All,
-        .. PopCommands.All,
-        .. CombiningCommands.All,
-        .. BlockingCommands.All,
+        .. InGroup("hash", HashCommands.All),
+        .. InGroup("list", ListCommands.All, PopCommands.ForLists, BlockingCommands.ForLists),
+        .. InGroup("set", SetCommands.All, PopCommands.ForSets, CombiningCommands.ForSets),
+        .. InGroup("sorted-set", SortedSetCommands.All, SortedSetRangeCommands.All, CombiningCommands.ForSortedSets),
+        .. InGroup("sorted-set", PopCommands.ForSortedSets, BlockingCommands.ForSortedSets),
         .. LcsCommand.All,
         .. ObjectCommand.All,
         .. TransactionCommands.All,
@@ -72,4 +69,8 @@ internal static class CommandTable
         var length = Encoding.Latin1.GetChars(name, text);
         return ByName.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(text[..length], out var spec) ? spec : null;
     }
+
+    // The collection types share handlers, which derive the type from the group (see CommandSpec.RequiredKind).
+    private static IEnumerable<CommandSpec> InGroup(string group, params CommandSpec[][] tables) =>
+        tables.SelectMany(table => table).Select(spec => spec with { Group = group });
 }

@@ -23,17 +23,17 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     private int MaxPageBytes => call.Server.Node.Settings.FrameSize;
 
     public static Task<ResponseWriter> RunAsync(CommandCall call) =>
-        call.RunOnRangesAsync(
-            (_, ranges) =>
-            {
-                var command = new PubSubCommand(call, ranges.CancellationToken);
-                return call.Is(1, "CHANNELS") && call.Count <= 3
-                        ? command.ListChannelsAsync(call.Count == 3 ? call[2] : [(byte)'*'])
-                    : call.Is(1, "NUMPAT") && call.Count == 2 ? command.CountPatternsAsync()
-                    : call.Is(1, "NUMSUB") ? command.CountSubscribersAsync()
-                    : Task.FromResult(Subcommands.HandleUnmatched(call));
-            }
-        );
+        call.RunOnRangesAsync((_, ranges) => new PubSubCommand(call, ranges.CancellationToken).DispatchAsync());
+
+    private Task<ResponseWriter> DispatchAsync() =>
+        (call.Text(1).ToUpperInvariant(), call.Count) switch
+        {
+            ("CHANNELS", 2) => ListChannelsAsync([(byte)'*']),
+            ("CHANNELS", 3) => ListChannelsAsync(call[2]),
+            ("NUMPAT", 2) => CountPatternsAsync(),
+            ("NUMSUB", _) => CountSubscribersAsync(),
+            _ => Task.FromResult(Subcommands.HandleUnmatched(call)),
+        };
 
     private async Task<ResponseWriter> CountSubscribersAsync()
     {

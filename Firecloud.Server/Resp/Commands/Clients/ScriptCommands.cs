@@ -36,7 +36,7 @@ internal static class ScriptCommands
         },
     ];
 
-    private static bool TakesHash(CommandSpec spec) => spec.Name is "EVALSHA" or "EVALSHA_RO";
+    private static bool TakesHash(string name) => name is "EVALSHA" or "EVALSHA_RO";
 
     private static Script? FindByHash(CommandCall call, int index) =>
         call[index].Length == HashLength ? call.Server.GetScripts(call.Session).Find(call.Text(index)) : null;
@@ -45,7 +45,7 @@ internal static class ScriptCommands
     private static CommandSpec CreateSpec(string name, CommandFlags flags, string summary) =>
         new(name, -3, flags)
         {
-            Syntax = $"{(name.Contains("SHA", StringComparison.Ordinal) ? "sha1" : "script")} numkeys [key …] [argument …]",
+            Syntax = $"{(TakesHash(name) ? "sha1" : "script")} numkeys [key …] [argument …]",
             Group = CommandSpec.ScriptingGroup,
             Since = flags == CommandFlags.ReadOnly ? "7.0.0" : "2.6.0",
             Keys = new KeyPositions { CountAt = 2 },
@@ -63,7 +63,7 @@ internal static class ScriptCommands
             : null;
         var script =
             error is not null ? null
-            : TakesHash(call.Spec) ? FindByHash(call, 1)
+            : TakesHash(call.Spec.Name) ? FindByHash(call, 1)
             : call.Server.GetScripts(call.Session).Load(call[1], out error);
         if (script is not null)
             return new ScriptInvocation(call, script, (int)keyCount);

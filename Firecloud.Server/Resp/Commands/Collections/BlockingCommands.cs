@@ -16,12 +16,10 @@ internal static class BlockingCommands
     private static readonly KeyPositions MoveKeys = new(1, 2, 1);
     private static readonly KeyPositions CountedKeys = new() { CountAt = 2 };
 
-    public static readonly CommandSpec[] All =
+    public static readonly CommandSpec[] ForLists =
     [
         Define("BLPOP", -3, "2.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: false)),
         Define("BRPOP", -3, "2.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: true)),
-        Define("BZPOPMIN", -3, "5.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: false)),
-        Define("BZPOPMAX", -3, "5.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: true)),
         Define("BLMOVE", 6, "6.2.0", "source destination LEFT | RIGHT LEFT | RIGHT timeout", MoveKeys, ListCommands.Move),
         Define("BRPOPLPUSH", 4, "2.2.0", "source destination timeout", MoveKeys, call =>
             ListCommands.Move(call, fromEnd: true, toEnd: false)
@@ -34,6 +32,12 @@ internal static class BlockingCommands
             CountedKeys,
             PopCommands.PopFirst
         ),
+    ];
+
+    public static readonly CommandSpec[] ForSortedSets =
+    [
+        Define("BZPOPMIN", -3, "5.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: false)),
+        Define("BZPOPMAX", -3, "5.0.0", PopSyntax, PopKeys, call => PopOne(call, fromEnd: true)),
         Define("BZMPOP", -5, "7.0.0", "timeout numkeys key [key …] MIN | MAX [COUNT count]", CountedKeys, PopCommands.PopFirst),
     ];
 
@@ -47,7 +51,7 @@ internal static class BlockingCommands
     ) =>
         new(name, arity, CommandFlags.Write | CommandFlags.Blocking)
         {
-            Group = name[1] == 'Z' ? "sorted-set" : "list",
+            Group = "", // CommandTable assigns the group.
             Since = since,
             Syntax = syntax,
             Keys = keys,

@@ -36,10 +36,7 @@ internal static class CollectionCommands
 
     private static readonly CollectionQuery AllElements = new();
 
-    /// <summary>
-    /// Defines a single-key collection command. The first letter of its name, after any B (blocking) prefix, determines the
-    /// collection type.
-    /// </summary>
+    /// <summary>Defines a single-key collection command. <see cref="CommandTable"/> assigns its group.</summary>
     public static CommandSpec Define(
         string name,
         int arity,
@@ -53,13 +50,7 @@ internal static class CollectionCommands
         new(name, arity, flags)
         {
             Syntax = syntax,
-            Group = name.TrimStart('B')[0] switch
-            {
-                'H' => "hash",
-                'S' => "set",
-                'Z' => "sorted-set",
-                _ => "list",
-            },
+            Group = "",
             Since = since,
             Keys = KeyPositions.One,
             Summary = summary,

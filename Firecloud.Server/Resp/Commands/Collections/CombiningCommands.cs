@@ -13,7 +13,7 @@ internal static class CombiningCommands
     private const string Keys = "key [key …]";
     private const string Weighted = $"numkeys {Keys} [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]";
 
-    public static readonly CommandSpec[] All =
+    public static readonly CommandSpec[] ForSets =
     [
         Define("SUNION", -2, "1.0.0", Keys, SetOperator.Union, Output.Members),
         Define("SINTER", -2, "1.0.0", Keys, SetOperator.Intersection, Output.Members),
@@ -21,14 +21,18 @@ internal static class CombiningCommands
         Define("SUNIONSTORE", -3, "1.0.0", $"destination {Keys}", SetOperator.Union, Output.Stored),
         Define("SINTERSTORE", -3, "1.0.0", $"destination {Keys}", SetOperator.Intersection, Output.Stored),
         Define("SDIFFSTORE", -3, "1.0.0", $"destination {Keys}", SetOperator.Difference, Output.Stored),
-        Define("SINTERCARD", -3, "7.0.0", $"numkeys {Keys} [LIMIT limit]", SetOperator.Intersection, Output.Count),
-        Define("ZUNION", -3, "6.2.0", $"{Weighted} [WITHSCORES]", SetOperator.Union, Output.Members),
-        Define("ZINTER", -3, "6.2.0", $"{Weighted} [WITHSCORES]", SetOperator.Intersection, Output.Members),
-        Define("ZDIFF", -3, "6.2.0", $"numkeys {Keys} [WITHSCORES]", SetOperator.Difference, Output.Members),
-        Define("ZUNIONSTORE", -4, "2.0.0", $"destination {Weighted}", SetOperator.Union, Output.Stored),
-        Define("ZINTERSTORE", -4, "2.0.0", $"destination {Weighted}", SetOperator.Intersection, Output.Stored),
-        Define("ZDIFFSTORE", -4, "6.2.0", $"destination numkeys {Keys}", SetOperator.Difference, Output.Stored),
-        Define("ZINTERCARD", -3, "7.0.0", $"numkeys {Keys} [LIMIT limit]", SetOperator.Intersection, Output.Count),
+        Define("SINTERCARD", -3, "7.0.0", $"numkeys {Keys} [LIMIT limit]", SetOperator.Intersection, Output.Count, countAt: 1),
+    ];
+
+    public static readonly CommandSpec[] ForSortedSets =
+    [
+        Define("ZUNION", -3, "6.2.0", $"{Weighted} [WITHSCORES]", SetOperator.Union, Output.Members, countAt: 1),
+        Define("ZINTER", -3, "6.2.0", $"{Weighted} [WITHSCORES]", SetOperator.Intersection, Output.Members, countAt: 1),
+        Define("ZDIFF", -3, "6.2.0", $"numkeys {Keys} [WITHSCORES]", SetOperator.Difference, Output.Members, countAt: 1),
+        Define("ZUNIONSTORE", -4, "2.0.0", $"destination {Weighted}", SetOperator.Union, Output.Stored, countAt: 2),
+        Define("ZINTERSTORE", -4, "2.0.0", $"destination {Weighted}", SetOperator.Intersection, Output.Stored, countAt: 2),
+        Define("ZDIFFSTORE", -4, "6.2.0", $"destination numkeys {Keys}", SetOperator.Difference, Output.Stored, countAt: 2),
+        Define("ZINTERCARD", -3, "7.0.0", $"numkeys {Keys} [LIMIT limit]", SetOperator.Intersection, Output.Count, countAt: 1),
     ];
 
     private enum Output
@@ -38,10 +42,17 @@ internal static class CombiningCommands
         Count,
     }
 
-    private static CommandSpec Define(string name, int arity, string since, string syntax, SetOperator op, Output output)
+    private static CommandSpec Define(
+        string name,
+        int arity,
+        string since,
+        string syntax,
+        SetOperator op,
+        Output output,
+        int countAt = 0
+    )
     {
         var stores = output == Output.Stored;
-        var isSorted = name[0] == 'Z';
         var members = op switch
         {
             SetOperator.Union => "the members that any of the keys contains",
@@ -54,7 +65,6 @@ internal static class CombiningCommands
             Output.Stored => $"Replaces the destination with {members}, and returns their number.",
             _ => $"Returns the number of {members["the ".Length..]}, but at most a nonzero limit.",
         };
-        var hasKeyCount = isSorted || output == Output.Count;
         return CollectionCommands.Define(
             name,
             arity,
@@ -67,9 +77,9 @@ internal static class CombiningCommands
         ) with
         {
             Keys =
-                !hasKeyCount ? KeyPositions.All
-                : stores ? KeyPositions.One with { CountAt = 2 }
-                : new KeyPositions { CountAt = 1 },
+                countAt == 0 ? KeyPositions.All
+                : stores ? KeyPositions.One with { CountAt = countAt }
+                : new KeyPositions { CountAt = countAt },
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IsExpensive = true,
         };

@@ -10,11 +10,20 @@ namespace Firecloud.Server.Resp.Commands.Collections;
 /// <summary>Implements the non-blocking Redis pop commands, such as LPOP, SPOP and ZPOPMIN.</summary>
 internal static class PopCommands
 {
-    public static readonly CommandSpec[] All =
+    public static readonly CommandSpec[] ForLists =
     [
         DefinePop("LPOP", "1.0.0", CollectionOrder.Ascending, "the first element of a list, or up to `count` elements"),
         DefinePop("RPOP", "1.0.0", CollectionOrder.Descending, "the last element of a list, or up to `count` elements"),
+        DefinePopFirst("LMPOP", "LEFT | RIGHT", "LPOP or RPOP"),
+    ];
+
+    public static readonly CommandSpec[] ForSets =
+    [
         DefinePop("SPOP", "1.0.0", CollectionOrder.Shuffled, "a random member, or up to `count` random members"),
+    ];
+
+    public static readonly CommandSpec[] ForSortedSets =
+    [
         DefinePop("ZPOPMIN", "5.0.0", CollectionOrder.Ascending, "the lowest member, or up to `count` members, with the scores"),
         DefinePop(
             "ZPOPMAX",
@@ -22,7 +31,6 @@ internal static class PopCommands
             CollectionOrder.Descending,
             "the highest member, or up to `count` members, with the scores"
         ),
-        DefinePopFirst("LMPOP", "LEFT | RIGHT", "LPOP or RPOP"),
         DefinePopFirst("ZMPOP", "MIN | MAX", "ZPOPMIN or ZPOPMAX"),
     ];
 

@@ -27,16 +27,15 @@ internal static class ObjectCommand
 
     private static ResponseWriter Inspect(CommandCall call)
     {
-        Action<RespWriter, OperationResult>? writeResponse =
-            call.Count != 3 ? null
-            : call.Is(1, "ENCODING")
-                ? (writer, result) => writer.Bulk(RedisEncodings.GetEncoding(result.Value!, result.ValueKind))
-            : call.Is(1, "IDLETIME") ? (writer, _) => writer.Integer(0)
-            : call.Is(1, "REFCOUNT") ? (writer, _) => writer.Integer(1)
-            : call.Is(1, "FREQ")
-                ? (writer, _) => writer.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
-            : null;
-        if (writeResponse is null)
+        Action<RespWriter, OperationResult>? writeResponse = call.Text(1).ToUpperInvariant() switch
+        {
+            "ENCODING" => (writer, result) => writer.Bulk(RedisEncodings.GetEncoding(result.Value!, result.ValueKind)),
+            "IDLETIME" => (writer, _) => writer.Integer(0),
+            "REFCOUNT" => (writer, _) => writer.Integer(1),
+            "FREQ" => (writer, _) => writer.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked."),
+            _ => null,
+        };
+        if (writeResponse is null || call.Count != 3)
             return Subcommands.HandleUnmatched(call);
         var get = call.Submit(call[2], Operation.Get);
         return writer =>
