@@ -2,7 +2,6 @@
 // with this file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
-using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
@@ -19,11 +18,8 @@ internal static class BackupFormat
     /// <summary>The format version that this program writes, which is also the newest version that it can read.</summary>
     public const uint Format = 4;
 
-    /// <summary>The first format that stores the type of each value. See <see cref="LegacyHash"/> for older formats.</summary>
-    public const uint FirstTypedFormat = 3;
-
-    /// <summary>The oldest readable format. Format 1 has no leases and is otherwise identical to format 2.</summary>
-    public const uint MinFormat = 1;
+    /// <summary>The oldest readable format.</summary>
+    public const uint MinFormat = 3;
 
     /// <summary>The length in bytes of the file preamble, which consists of the magic bytes and the format version.</summary>
     public const int PreambleLength = 12;
@@ -114,9 +110,9 @@ internal static class BackupFormat
         writer.WriteVarint((ulong)record.Count);
     }
 
-    public static BackupRecord ReadRecord(ref ByteReader reader, uint format)
+    public static BackupRecord ReadRecord(ref ByteReader reader)
     {
-        var kind = format >= FirstTypedFormat ? ValueKindBits.FromNumber(reader.ReadByte()) : ValueKind.String;
+        var kind = ValueKindBits.FromNumber(reader.ReadByte());
         var record = new BackupRecord(
             reader.ReadKey().Bytes,
             reader.ReadBytes(),

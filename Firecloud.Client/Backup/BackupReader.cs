@@ -8,7 +8,6 @@ internal sealed class BackupReader : IDisposable
 {
     private readonly string _file;
     private readonly FileStream _stream;
-    private readonly uint _format;
     private long _blockCount;
 
     /// <summary>Opens a backup file and reads its header.</summary>
@@ -36,7 +35,7 @@ internal sealed class BackupReader : IDisposable
                     $"{file} is not a regular file. A backup is read twice, so save it to a file before you restore it."
                 );
             }
-            _format = ReadPreamble();
+            ReadPreamble();
             var (kind, content) = ReadNextBlock();
             if (kind != BlockKind.Header)
                 throw CorruptionError("The first block is not a header block.");
@@ -89,7 +88,7 @@ internal sealed class BackupReader : IDisposable
                     throw CorruptionError(error);
                 records += record.KeyCount;
                 bytes += record.Size;
-                yield return _format >= BackupFormat.FirstTypedFormat ? record : record.WithInferredType();
+                yield return record;
             }
         }
         if (chunks.EndError is { } incomplete)
@@ -110,11 +109,11 @@ internal sealed class BackupReader : IDisposable
     {
         var records = new List<BackupRecord>();
         while (!reader.AtEnd)
-            records.Add(BackupFormat.ReadRecord(ref reader, _format));
+            records.Add(BackupFormat.ReadRecord(ref reader));
         return records;
     }
 
-    private uint ReadPreamble()
+    private void ReadPreamble()
     {
         var preamble = new byte[BackupFormat.PreambleLength];
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
@@ -126,7 +125,7 @@ internal sealed class BackupReader : IDisposable
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
         if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
-            return format;
+            return;
         throw new BackupFileException(
             $"{_file} has format {format}, but this program reads formats {BackupFormat.MinFormat} to {BackupFormat.Format}. "
                 + "Use the program that wrote the file, or a newer one."

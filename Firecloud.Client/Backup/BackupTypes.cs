@@ -1,4 +1,3 @@
-using Firecloud.Client.Entries;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -62,12 +61,6 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
             LeaseMs = stored.LeaseMs,
             ValueKind = stored.ValueKind,
         };
-
-    /// <summary>
-    /// Infers the value type of a record from an older, untyped format, and strips the legacy marker from a hash value.
-    /// </summary>
-    internal BackupRecord WithInferredType() =>
-        LegacyHash.Matches(Value) ? this with { Value = Value[LegacyHash.Marker.Length..], ValueKind = ValueKind.Hash } : this;
 
     /// <summary>Returns a Put operation that recreates the record.</summary>
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };

@@ -311,7 +311,6 @@ internal static class FirecloudLines
         return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
             : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
             : kind != ValueKind.String ? record with { Value = SortFields(value) }
-            : declaredKind is null ? record.WithInferredType()
             : record;
     }
 

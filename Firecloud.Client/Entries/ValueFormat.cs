@@ -41,9 +41,7 @@ internal static class ValueFormat
         if (kind != ValueKind.String)
             return ToJsonProperties(kind, Decode(value, kind));
         var isText = Utf8.IsValid(value);
-        (string, JsonNode?) property = (isText ? "value" : "valueBase64", Encode(value, isText));
-        // Without the type, an import would take this string for a hash from an old export.
-        return LegacyHash.Matches(value) ? [("type", "string"), property] : [property];
+        return [(isText ? "value" : "valueBase64", Encode(value, isText))];
     }
 
     /// <summary>Returns the JSON properties that <see cref="WriteElements"/> writes for the given elements.</summary>

@@ -68,20 +68,15 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var completed = new int[steps.Length];
         Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
 
-        // Take backups with the old build only if it is 1.0 or later. Earlier builds fail to back up newer nodes, and also fail
-        // while newer clients run transactions.
-        var hasSameBackups = !(await RunToolAsync(OldBuild, "--version")).StartsWith("0.", StringComparison.Ordinal);
-
         var result = await strings.RunAsync(async () =>
         {
             try
             {
                 await CheckAsync("Started the old build");
                 await RollAsync(NewBuild, "Upgraded", otherBuild: OldBuild);
-                await BackUpAsync(hasSameBackups ? OldBuild : NewBuild, "upgraded");
+                await BackUpAsync(OldBuild, "upgraded");
                 await RollAsync(OldBuild, "Rolled back", otherBuild: NewBuild);
-                if (hasSameBackups)
-                    await BackUpAsync(NewBuild, "rolled-back");
+                await BackUpAsync(NewBuild, "rolled-back");
             }
             finally
             {

@@ -450,11 +450,8 @@ internal sealed class Coordinator
         }
         foreach (var peer in _gatewaysWithReplies)
         {
-            foreach (var replies in (ReadOnlySpan<Reply[]>)[Drain(peer.Replies), Drain(peer.InvalidReplies)])
-            {
-                foreach (var part in Batching.Split(replies, _limits.FrameSize))
-                    output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
-            }
+            foreach (var part in Batching.Split(Drain(peer.Replies), _limits.FrameSize))
+                output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
         }
         _gatewaysWithReplies.Clear();
         return output;
@@ -555,7 +552,7 @@ internal sealed class Coordinator
         // gateway retries the request instead of refusing it.
         if (reply.Status == ReplyStatus.NoQuorum && _context.NowMs < _epochGraceEndMs)
             reply = reply with { Status = ReplyStatus.NotReady };
-        (reply.Status == ReplyStatus.Invalid ? peer.InvalidReplies : peer.Replies).Add(reply);
+        peer.Replies.Add(reply);
         _gatewaysWithReplies.Add(peer);
     }
 

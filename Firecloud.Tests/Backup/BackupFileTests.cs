@@ -12,16 +12,6 @@ public sealed class BackupFileTests : IDisposable
 {
     // These constants are hex dumps of backup files that every future version must be able to read. Never change them; add a new
     // constant for each new format.
-    private const string Format1 =
-        "46495245434C424B01000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
-        + "3A3201022900000039BC6C381DE148A70161013101AC02020900000000000000050001620001AC0202090000000000000006"
-        + "F6E19ECCE5EE01030D000000498E60E7F3A29EC6C6B1ABFEF9620203010101AC02";
-
-    private const string Format2 =
-        "46495245434C424B02000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
-        + "3A3201022C0000004BF97AA558EC23940161013101AC02020900000000000000050001620001AC0202090000000000000006"
-        + "F5E19ECCE5EE01B0EA01030D000000498E60E7F3A29EC6C6B1ABFEF9620203010101AC02";
-
     private const string Format3 =
         "46495245434C424B03000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
         + "3A3201024A0000006C6C8F5EBF1D464B000161013101AC0202090000000000000005000001620001AC020209000000000000"
@@ -128,7 +118,7 @@ public sealed class BackupFileTests : IDisposable
     {
         var newer = File.ReadAllBytes(WriteBackup([]));
         newer[8] = 5;
-        Assert.Contains("has format 5, but this program reads formats 1 to 4", AssertRejected(newer), StringComparison.Ordinal);
+        Assert.Contains("has format 5, but this program reads formats 3 to 4", AssertRejected(newer), StringComparison.Ordinal);
         Assert.Contains(
             "is not a Firecloud backup",
             AssertRejected("PK and so on, a file of another kind"u8.ToArray()),
@@ -204,8 +194,6 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Theory]
-    [InlineData(Format1, 0, 2)]
-    [InlineData(Format2, 30_000, 2)]
     [InlineData(Format3, 30_000, 3)]
     [InlineData(Format4, 30_000, 7)]
     public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs, int count)
@@ -221,10 +209,8 @@ public sealed class BackupFileTests : IDisposable
     [Fact]
     public void Every_backup_format_has_a_golden_file() =>
         Assert.Equal(
-            Enumerable.Range(1, (int)BackupFormat.Format),
-            new[] { Format1, Format2, Format3, Format4 }.Select(hex =>
-                BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8))
-            )
+            Enumerable.Range((int)BackupFormat.MinFormat, (int)(BackupFormat.Format - BackupFormat.MinFormat + 1)),
+            new[] { Format3, Format4 }.Select(hex => BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8)))
         );
 
     [Fact]

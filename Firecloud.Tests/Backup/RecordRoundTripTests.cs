@@ -5,7 +5,6 @@ using System.Reflection;
 using CsCheck;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Client.Entries;
 using Firecloud.Client.Keys;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
@@ -59,8 +58,7 @@ public sealed class RecordRoundTripTests : IDisposable
     private static readonly Gen<byte[]> Values = Gen.OneOf(
         Gen.Byte.Array[0, 40],
         Gen.String.AlphaNumeric.Select(Make.Bytes),
-        Hashes,
-        Hashes.Select(hash => (byte[])[.. LegacyHash.Marker, .. hash])
+        Hashes
     );
 
     private static readonly Gen<long> Durations = Gen.Long[1, Operation.MaxLeaseMs];

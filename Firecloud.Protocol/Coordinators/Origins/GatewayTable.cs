@@ -43,12 +43,6 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public long LastUsedMs { get; set; }
 
     public List<Reply> Replies { get; } = [];
-
-    /// <summary>
-    /// Gets the pending replies with the status <see cref="ReplyStatus.Invalid"/>. They are sent in separate frames, because
-    /// gateways from earlier releases discard any frame that contains this status.
-    /// </summary>
-    public List<Reply> InvalidReplies { get; } = [];
 }
 
 /// <summary>

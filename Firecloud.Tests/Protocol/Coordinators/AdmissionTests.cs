@@ -179,8 +179,6 @@ public class AdmissionTests
         var invalid = Make.Request(2, Make.Put("b"), ballot) with { ValidationError = "It is too large." };
         SendRequests(node, Client, 1, Make.Request(1, Make.Put("a"), ballot), invalid, Make.Request(3, Make.Put("c"), ballot));
         var output = node.Flush();
-        // The rejection is sent in its own frame for compatibility. An older gateway that does not know the Invalid status drops
-        // that frame, but still receives the other replies.
         Assert.Equal(
             (2ul, "It is too large."),
             output.ToGateway.Select(g => Assert.Single(g.Batch.Replies)).Select(r => (r.Id.Number, r.Reason)).Single()

@@ -457,9 +457,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
             var status = JsonNode.Parse(reply.Text)!;
             var counters = status["counters"]!;
             var isReady = (string?)status["state"] == "voting" && (bool)status["serving"]!;
-            // Older builds have no "storedKeys" counter. Their "keys" counter also includes tombstones, so use it instead.
-            var records = counters["storedKeys"] ?? counters["keys"];
-            return new Status(isReady, (long)records!, (long)counters["behind"]!);
+            return new Status(isReady, (long)counters["storedKeys"]!, (long)counters["behind"]!);
         }
         catch (Exception e) when (e is SocketException or IOException)
         {
