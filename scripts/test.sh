@@ -17,6 +17,8 @@ privileges are skipped and listed if these are missing.
   --soak       run only the long soak tests
   --install    install the missing programs first; this requires root, and micromamba for Helm
   --no-skips   count every skipped test as a failure
+
+If FIRECLOUD_TEST_RESULTS names a directory, the result files are kept there.
 TEXT
 }
 
@@ -36,9 +38,17 @@ passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
 # shellcheck disable=SC2329 # The trap calls this function.
 children_of() { cat /proc/"$1"/task/*/children 2> /dev/null || pgrep -P "$1"; }
+# shellcheck disable=SC2329 # The trap calls this function.
+finish_results() {
+    if [[ -n "${FIRECLOUD_TEST_RESULTS:-}" ]]; then
+        mkdir -p "$FIRECLOUD_TEST_RESULTS"
+        cp -R "$results/." "$FIRECLOUD_TEST_RESULTS"
+    fi
+    rm -rf "$results"
+}
 # Background jobs ignore Ctrl-C, so the script stops their commands when it exits.
 # shellcheck disable=SC2154 # The loop assigns the variable.
-trap 'for job in $(jobs -pr); do kill $(children_of "$job") 2> /dev/null || true; done; rm -rf "$results"' EXIT
+trap 'for job in $(jobs -pr); do kill $(children_of "$job") 2> /dev/null || true; done; finish_results' EXIT
 
 step() { print_line "--- $(elapsed) $*"; }
 
