@@ -2,6 +2,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Shell;
 using Firecloud.Storage;
+using Firecloud.Transport.Logs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -42,6 +43,7 @@ internal static class NodeHost
         }
         catch (Exception e)
         {
+            LogWriter.Output.Close();
             Printer.PrintError($"{name} failed to start: {StartupErrors.GetRootCause(e).Message}");
             return ExitCodes.CannotStart;
         }

@@ -20,7 +20,9 @@ public sealed class BindAddressTests
     [Fact]
     public async Task Failed_start_ends_with_its_cause()
     {
-        await using var node = ServerProcess.Start(Command.Host("serve").WithEnvironment(_settings));
+        // Both streams share one pipe, as in a terminal, because two pipes would be read in any order.
+        var command = Command.Program("sh", "-c", "exec dotnet \"$0\" serve 2>&1", Command.HostDll);
+        await using var node = ServerProcess.Start(command.WithEnvironment(_settings));
 
         await node.WaitForExitAsync();
 

@@ -15,6 +15,20 @@ public sealed class LogWriterTests
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(30);
 
     [Fact]
+    public void Close_keeps_the_queued_lines_and_discards_later_ones()
+    {
+        using var output = new MemoryStream();
+        var writer = new LogWriter(() => output);
+        writer.Write("before");
+
+        writer.Close();
+        writer.Write("after");
+
+        writer.Flush(TimeSpan.FromSeconds(30));
+        Assert.Equal("before\n"u8.ToArray(), output.ToArray());
+    }
+
+    [Fact]
     public void LogWriter_reports_the_number_of_dropped_lines_when_the_output_recovers()
     {
         using var output = new FakeOutputStream { IsFull = true };

@@ -41,6 +41,7 @@ internal sealed class LogWriter(Func<Stream> open)
     private long _dropped;
     private bool _isWriting;
     private bool _isFailing;
+    private bool _isClosed;
 
     /// <summary>Gets the writer for standard output.</summary>
     public static LogWriter Output { get; } = FlushOnExit(new LogWriter(Console.OpenStandardOutput));
@@ -75,6 +76,8 @@ internal sealed class LogWriter(Func<Stream> open)
         line = Escaping.Line(line);
         lock (_gate)
         {
+            if (_isClosed)
+                return;
             if (_thread is null)
                 (_thread = new Thread(Run) { IsBackground = true, Name = "log" }).Start();
             var ordinaryChars = _buffer.Length - _auditChars;
@@ -115,6 +118,14 @@ internal sealed class LogWriter(Func<Stream> open)
                 Monitor.Wait(_gate, (int)remainingMs);
             }
         }
+    }
+
+    /// <summary>Writes the queued lines and discards all later ones, so that the process can print a final message.</summary>
+    public void Close()
+    {
+        lock (_gate)
+            _isClosed = true;
+        Flush(ExitFlushTimeout);
     }
 
     private static LogWriter FlushOnExit(LogWriter writer)
