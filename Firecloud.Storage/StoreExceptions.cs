@@ -27,47 +27,15 @@ public sealed class StoreRefusedException : Exception
 /// truncated. Corrupt data is never served. The store is moved aside by <see cref="StoreDirectory.MoveAside"/>, and the replica
 /// recovers from the other members.
 /// </summary>
-internal sealed class StoreCorruptedException : Exception
-{
-    /// <summary>Initializes a new instance with a default message.</summary>
-    public StoreCorruptedException() { }
-
-    /// <summary>Initializes a new instance with the specified message.</summary>
-    /// <param name="message">
-    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
-    /// </param>
-    public StoreCorruptedException(string message)
-        : base(message) { }
-
-    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
-    /// <param name="message">
-    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
-    /// </param>
-    /// <param name="innerException">The exception that caused this exception.</param>
-    public StoreCorruptedException(string message, Exception innerException)
-        : base(message, innerException) { }
-}
+internal sealed class StoreCorruptedException(string message, Exception? innerException = null)
+    : Exception(message, innerException);
 
 /// <summary>
 /// The exception that is thrown when the disk fails while the store is open. After a failed sync, written data may be lost, so
 /// all further operations on the store fail.
 /// </summary>
-internal sealed class StoreFailedException : Exception
+internal sealed class StoreFailedException(string message, Exception? innerException = null) : Exception(message, innerException)
 {
-    /// <summary>Initializes a new instance with a default message.</summary>
-    public StoreFailedException() { }
-
-    /// <summary>Initializes a new instance with the specified message.</summary>
-    /// <param name="message">A message that names the data directory and the failure.</param>
-    public StoreFailedException(string message)
-        : base(message) { }
-
-    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
-    /// <param name="message">A message that names the data directory and the failure.</param>
-    /// <param name="innerException">The exception that caused the failure.</param>
-    public StoreFailedException(string message, Exception innerException)
-        : base(message, innerException) { }
-
     /// <summary>
     /// Returns a <see cref="StoreFailedException"/> for an exception that leaves the store unusable, such as the removal of its
     /// directory or disk. Returns null for any other exception.

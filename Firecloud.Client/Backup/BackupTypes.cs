@@ -124,21 +124,4 @@ internal sealed record BackupSummary(
 }
 
 /// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>
-internal sealed class BackupFileException : Exception
-{
-    /// <summary>Initializes a new instance of the <see cref="BackupFileException"/> class.</summary>
-    public BackupFileException() { }
-
-    /// <summary>Initializes a new instance of the <see cref="BackupFileException"/> class with an error message.</summary>
-    /// <param name="message">The message that describes the error, including the path of the file.</param>
-    public BackupFileException(string message)
-        : base(message) { }
-
-    /// <summary>
-    /// Initializes a new instance of the <see cref="BackupFileException"/> class with an error message and an inner exception.
-    /// </summary>
-    /// <param name="message">The message that describes the error, including the path of the file.</param>
-    /// <param name="innerException">The exception that caused this exception.</param>
-    public BackupFileException(string message, Exception innerException)
-        : base(message, innerException) { }
-}
+internal sealed class BackupFileException(string message, Exception? innerException = null) : Exception(message, innerException);

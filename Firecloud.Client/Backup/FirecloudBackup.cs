@@ -184,6 +184,7 @@ internal static class FirecloudBackup
     /// <param name="resume">
     /// True to complete an interrupted restore. The cluster may then contain unchanged copies of the backup's keys.
     /// </param>
+    /// <param name="allowsPartial">True to accept a backup that lacks some shards.</param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
     /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
     /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
@@ -192,26 +193,15 @@ internal static class FirecloudBackup
     /// <see cref="FirecloudException.IsOutcomeUnknown"/> indicates whether some keys may have been written.
     /// </exception>
     /// <exception cref="OperationCanceledException">The restore was cancelled.</exception>
-    public static Task<BackupSummary> RestoreAsync(
+    public static async Task<BackupSummary> RestoreAsync(
         FirecloudClient client,
         string file,
         bool force = false,
         bool ignoreVersions = false,
         bool resume = false,
+        bool allowsPartial = false,
         IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
-    ) => RestoreAllAsync(client, file, force, ignoreVersions, resume, allowsPartial: false, progress, cancellationToken);
-
-    /// <summary>Restores a backup like <see cref="RestoreAsync"/>, and optionally accepts a partial one.</summary>
-    internal static async Task<BackupSummary> RestoreAllAsync(
-        FirecloudClient client,
-        string file,
-        bool force,
-        bool ignoreVersions,
-        bool resume,
-        bool allowsPartial,
-        IProgress<BulkProgress>? progress,
-        CancellationToken cancellationToken
     )
     {
         var summary = Verify(file, progress, cancellationToken);

@@ -147,46 +147,6 @@ internal static class FirecloudLines
         }
     }
 
-    /// <summary>
-    /// Imports keys from JSON lines. If a key occurs more than once, the last line wins. If the lines have versions, the import
-    /// first raises the cluster's epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret. A
-    /// collection that spans several lines is written atomically after its last line. Importing a collection larger than about 15
-    /// MB also requires the members' secret.
-    /// </summary>
-    /// <param name="client">A client that is connected to the target cluster.</param>
-    /// <param name="input">
-    /// The stream of UTF-8 encoded lines. If the stream is seekable, all lines are validated before anything is written.
-    /// </param>
-    /// <param name="ignoreVersions">
-    /// True to skip raising the configuration epoch. New versions and fencing tokens may then be lower than those of the source
-    /// cluster.
-    /// </param>
-    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
-    /// <param name="cancellationToken">A token that cancels the import. Some keys may already have been written.</param>
-    /// <returns>The number of lines that were imported.</returns>
-    /// <exception cref="ImportLineException">
-    /// A line is invalid. The exception contains the line number and the reason.
-    /// </exception>
-    /// <exception cref="FirecloudException">
-    /// The cluster is unreachable, a key could not be written, or reading the input failed.
-    /// </exception>
-    public static async Task<long> ImportAsync(
-        FirecloudClient client,
-        Stream input,
-        bool ignoreVersions = false,
-        IProgress<BulkProgress>? progress = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var target = new ClusterKeys(client, cluster, cancellationToken) { IgnoresVersions = ignoreVersions };
-        using var transfer = new Transfer(new LinesSource(input, cluster.Limits, cancellationToken), target, cancellationToken);
-        if (input.CanSeek)
-            await transfer.CheckAsync(progress).ConfigureAwait(false);
-        await transfer.WriteAsync("import", deletesExtraKeys: false, progress).ConfigureAwait(false);
-        return transfer.WrittenRecords;
-    }
-
     internal static void Write(Stream line, BackupRecord record)
     {
         using (var json = new Utf8JsonWriter(line, WriterOptions))

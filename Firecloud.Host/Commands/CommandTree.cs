@@ -46,7 +46,7 @@ internal static class CommandTree
             ),
             new(
                 "Change a cluster",
-                [.. MemberCommands.CreateAll(nodes, json), CellCommands.Create(nodes, json), .. AdminCommands.CreateAll()]
+                [.. new MemberCommands(nodes, json).CreateAll(), CellCommands.Create(nodes, json), .. AdminCommands.CreateAll()]
             ),
             new("Back up and transfer data", [.. BackupCommands.CreateAll(nodes, json)]),
             new(

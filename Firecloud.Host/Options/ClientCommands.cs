@@ -41,6 +41,10 @@ internal static class ClientCommands
         return command;
     }
 
+    /// <summary>Returns the client options for the secret on the command line and the given timeout.</summary>
+    public static FirecloudClientOptions CreateOptions(ParseResult parseResult, TimeSpan timeout) =>
+        SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout });
+
     /// <summary>Connects to the cluster with the connection options from the command line, and runs a command.</summary>
     /// <returns>The exit code of the command, or the exit code for the error that occurred.</returns>
     public static async Task<int> RunAsync(ParseResult parseResult, Func<FirecloudClient, TimeSpan, Task<int>> run)
@@ -48,13 +52,9 @@ internal static class ClientCommands
         try
         {
             var timeout = parseResult.GetValue(TimeoutOption).Value;
-            var options = SecretOptions.ApplyTo(
-                parseResult,
-                new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout }
-            );
             await using var client = await FirecloudClient.ConnectAsync(
                 parseResult.GetValue(NodesOption)!,
-                options,
+                CreateOptions(parseResult, timeout),
                 CommandCancellation.Token
             );
             return await run(client, timeout);

@@ -8,6 +8,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Web;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -170,7 +171,7 @@ public sealed class ChangeOutcomeTests
 
         using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());
         await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
-            FirecloudLines.ImportAsync(client, lines, progress: new FailingStep("import"))
+            TestImport.RunAsync(client, lines, progress: new FailingStep("import"))
         );
     }
 

@@ -6,6 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Client;
 using Firecloud.Tests.Cluster;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
@@ -381,7 +382,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await client.DeleteAsync("session");
 
         lines.Position = 0;
-        Assert.Equal(505, await FirecloudLines.ImportAsync(client, lines));
+        Assert.Equal(505, await TestImport.RunAsync(client, lines));
         using var secondExport = new MemoryStream();
         await FirecloudLines.ExportAsync(client, secondExport);
         var session = Encoding
@@ -395,7 +396,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         using var invalidLines = new MemoryStream(
             "{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray()
         );
-        var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, invalidLines));
+        var refused = await Assert.ThrowsAsync<ImportLineException>(() => TestImport.RunAsync(client, invalidLines));
         Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
         Assert.Null(await client.GetAsync("a")); // The import validates all lines before it writes any key.
     }

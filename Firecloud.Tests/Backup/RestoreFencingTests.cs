@@ -3,6 +3,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -74,7 +75,7 @@ public sealed class RestoreFencingTests : IDisposable
         await using var target = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var importer = await FirecloudClient.ConnectAsync(target.GetEndpoint(0));
         lines.Position = 0;
-        await FirecloudLines.ImportAsync(importer, lines);
+        await TestImport.RunAsync(importer, lines);
         await AcquireLockAndCheckTokenAsync(target, previousToken: lastToken);
     }
 
@@ -104,7 +105,7 @@ public sealed class RestoreFencingTests : IDisposable
             if (isEmptied)
                 await client.DeleteAsync("key");
             lines.Position = 0;
-            await FirecloudLines.ImportAsync(client, lines);
+            await TestImport.RunAsync(client, lines);
         }
     }
 
@@ -141,7 +142,7 @@ public sealed class RestoreFencingTests : IDisposable
         await FirecloudLines.ExportAsync(client, lines);
         await client.DeleteAsync("key");
         lines.Position = 0;
-        await FirecloudLines.ImportAsync(client, lines);
+        await TestImport.RunAsync(client, lines);
         var imported = (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch;
         Assert.True(
             imported >= restored + Epochs.RestoreJump,
@@ -150,7 +151,7 @@ public sealed class RestoreFencingTests : IDisposable
 
         // The import can be repeated, although the cluster now has keys.
         lines.Position = 0;
-        await FirecloudLines.ImportAsync(client, lines);
+        await TestImport.RunAsync(client, lines);
         Assert.Equal(imported, (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch);
     }
 

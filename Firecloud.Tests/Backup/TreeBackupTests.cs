@@ -4,6 +4,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -66,7 +67,7 @@ public sealed class TreeBackupTests : IDisposable
         await ImportAsync(client, [.. list, .. Create("k", ValueKind.SetTree, 150), .. list]);
 
         var pipe = PipeReader.Create(ToLines(Create("k", ValueKind.List, 3001).SkipLast(1))).AsStream();
-        var error = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, pipe));
+        var error = await Assert.ThrowsAsync<ImportLineException>(() => TestImport.RunAsync(client, pipe));
 
         Assert.Contains("ends after 3000 of 3001 elements", error.Message);
         AssertEqual(list, await ExportAsync(client));
@@ -139,7 +140,7 @@ public sealed class TreeBackupTests : IDisposable
 
         var (intact, total) = await FirecloudLines.SalvageAsync(client, "k", lines, default);
         lines.Position = 0;
-        await FirecloudLines.ImportAsync(client, lines, ignoreVersions: true);
+        await TestImport.RunAsync(client, lines, ignoreVersions: true);
 
         Assert.InRange(total - intact, 1, 1000);
         Assert.Equal(intact, (await ExportAsync(client))[^1].EndOffset);

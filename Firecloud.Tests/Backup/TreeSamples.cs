@@ -2,6 +2,7 @@ using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
@@ -40,7 +41,7 @@ internal static class TreeSamples
     }
 
     public static Task ImportAsync(FirecloudClient client, IEnumerable<BackupRecord> records) =>
-        FirecloudLines.ImportAsync(client, ToLines(records), ignoreVersions: true);
+        TestImport.RunAsync(client, ToLines(records), ignoreVersions: true);
 
     public static async Task<BackupRecord[]> ExportAsync(FirecloudClient client)
     {

@@ -81,10 +81,10 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         var highest = Cluster.RunningNodes.Max(node => Cluster.Node(node).Configuration.Epoch);
 
         lines.Position = 0;
-        var denial = await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudLines.ImportAsync(fixture.App, lines));
+        var denial = await Assert.ThrowsAsync<FirecloudRefusedException>(() => TestImport.RunAsync(fixture.App, lines));
         Assert.Matches("members' secret.*--ignore-versions", denial.Message);
         lines.Position = 0;
-        await FirecloudLines.ImportAsync(fixture.Admin, lines);
+        await TestImport.RunAsync(fixture.Admin, lines);
 
         var pages = FirecloudScans.ReadPagesAsync(fixture.Admin.Operations, KeyRange.All, null, withValues: false);
         var entries = await pages.SelectMany(page => page.Entries).ToListAsync();

@@ -10,6 +10,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -99,7 +100,7 @@ public sealed class ReleasedDataTests : IDisposable
         Load(version);
         await using var node = await SampleData.StartAsync();
         await using var lines = File.OpenRead(ExportFile);
-        await FirecloudLines.ImportAsync(node.Client, lines);
+        await TestImport.RunAsync(node.Client, lines);
         await node.VerifyAsync();
     }
 

@@ -4,6 +4,7 @@
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Routing;
+using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Transport.Handshakes;
 
@@ -27,7 +28,7 @@ internal sealed class AddressClaimValidator(MemberTable? members)
         // The host name of a non-member is not verified. A peer that claims a wrong name only misdirects its own responses.
         if (members?.FindByName(claimed) is not (>= 0 and var member))
             return true;
-        if (members.TryGetAddress(member, out var known, out _, out _) && known.Equals(from))
+        if (members.IsAt(member, PeerKey.From(from)))
             return true;
         // The member's address may have changed or may not be resolved yet. Resolve the name now so that a retransmitted Hello
         // can succeed.

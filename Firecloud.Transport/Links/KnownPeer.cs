@@ -64,13 +64,6 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// <summary>Gets whether this node always keeps a session open to the peer, which is the case for cluster members.</summary>
     public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
-    /// <summary>Gets whether the peer is a member whose host name now resolves to another address.</summary>
-    public bool HasMoved =>
-        node.Network.Overlay?.Members is { } members
-        && members.FindByName(Address) is >= 0 and var member
-        && members.TryGetAddress(member, out _, out _, out var resolved)
-        && resolved != key;
-
     /// <summary>Gets whether this peer's address is reserved for nodes that authenticate with a cluster member secret.</summary>
     public bool IsReserved => node.Settings.IsReserved(Address, remote);
 
@@ -151,11 +144,19 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
         }
     }
 
-    /// <summary>Records that the peer is at this address, even if the host name of another member also resolves to it.</summary>
-    public void ConfirmAddress(long nowUs)
+    /// <summary>
+    /// Returns false if the peer is a member whose host name now resolves to another address. Otherwise, records that a reachable
+    /// member is at this address, even if the host name of another member also resolves to it.
+    /// </summary>
+    public bool TryConfirmAddress(bool isReachable, long nowUs)
     {
-        if (node.Network.Overlay?.Members is { } members && members.FindByName(Address) is >= 0 and var member && !HasMoved)
+        if (node.Network.Overlay?.Members is not { } members || members.FindByName(Address) is not (>= 0 and var member))
+            return true;
+        if (members.TryGetAddress(member, out _, out _, out var resolved) && resolved != key)
+            return false;
+        if (isReachable)
             members.Confirm(member, nowUs);
+        return true;
     }
 
     /// <summary>Publishes the peer's identity so that actors can look it up.</summary>

@@ -54,7 +54,7 @@ internal sealed class LinkSessions : ISessionOwner
     {
         Handshake.OnSessionEstablished(candidate, nowUs);
         _peer.OnSessionEstablished(candidate);
-        _peer.ConfirmAddress(nowUs);
+        _peer.TryConfirmAddress(isReachable: true, nowUs);
         _budget.Open(_peer.IsClient);
         var settings = _node.Settings.ForPeer(
             _peer.Remote.Address,

@@ -77,10 +77,7 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     {
         if (_isStopped || !TryMarkReported(peer))
             return;
-        if (IsOutageRoutine(peer))
-            log.Info("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
-        else
-            log.Warning("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
+        GetOutageLogger(peer)("F106 Peer {Peer} is unreachable over UDP. {Remedy}", peer, NoResponseRemedy);
     }
 
     public void OnSuspicion(PeerSuspected change, PeerKey source)
@@ -136,20 +133,15 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     {
         PeerDirectory.For(system).SetReachable(change.Peer, false);
         TryMarkReported(change.Peer);
-        if (IsOutageRoutine(change.Peer))
-            log.Info(
-                "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
-                change.Peer,
-                change.SilentFor.TotalMilliseconds
-            );
-        else
-            log.Warning(
-                "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
-                change.Peer,
-                change.SilentFor.TotalMilliseconds
-            );
+        GetOutageLogger(change.Peer)(
+            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
+            change.Peer,
+            change.SilentFor.TotalMilliseconds
+        );
         system.EventStream.Publish(change);
     }
+
+    private Action<string, object, object> GetOutageLogger(Address peer) => IsOutageRoutine(peer) ? log.Info : log.Warning;
 
     private bool IsCurrent(Address peer, PeerKey source)
     {

@@ -472,15 +472,12 @@ internal sealed class PeerLink
 
     private void FollowMemberAddress(long nowUs)
     {
-        if (_peer.HasMoved)
-        {
-            // Akka would keep sending over this session. The link remains if another peer is connecting from this address.
-            _sessions.End(reconnect: false, nowUs);
-            if (!_sessions.PendingAssociations.HasPending && _sessions.Handshake.Candidates.IsEmpty)
-                Remove(nowUs);
-        }
-        else if (_sessions.Current is { Reachable: true })
-            _peer.ConfirmAddress(nowUs);
+        if (_peer.TryConfirmAddress(_sessions.Current is { Reachable: true }, nowUs))
+            return;
+        // Akka would keep sending over this session. The link remains if another peer is connecting from this address.
+        _sessions.End(reconnect: false, nowUs);
+        if (!_sessions.PendingAssociations.HasPending && _sessions.Handshake.Candidates.IsEmpty)
+            Remove(nowUs);
     }
 
     // Akka resolves a name only for a new association, so it would not find a peer that has crashed and returned elsewhere.

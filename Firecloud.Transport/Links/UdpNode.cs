@@ -265,7 +265,6 @@ internal sealed class UdpNode
             RelayRefused = Interlocked.Read(ref Network.Counters.Rejected),
             RelayRateLimited = Interlocked.Read(ref Network.Counters.RateLimited),
             ArrivedByRelay = Interlocked.Read(ref Network.Counters.ReceivedViaRelay),
-            SentByRelay = Interlocked.Read(ref Network.Counters.SentViaRelay),
             RedundantCopies = Interlocked.Read(ref Network.Counters.RedundantCopies),
             RouteChanges = Routes?.Changes ?? 0,
             Suspicions = Events.Suspicions,

@@ -97,9 +97,6 @@ internal sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<P
     /// <summary>Gets the number of datagrams that this node received through a relay.</summary>
     public long ArrivedByRelay { get; init; }
 
-    /// <summary>Gets the number of datagrams that this node sent through a relay.</summary>
-    public long SentByRelay { get; init; }
-
     /// <summary>
     /// Gets the number of redundant datagram copies sent over additional paths because packet loss was suspected.
     /// </summary>

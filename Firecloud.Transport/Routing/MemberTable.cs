@@ -100,7 +100,17 @@ internal sealed class MemberTable
     public bool IsAt(int memberId, PeerKey key) => Volatile.Read(ref _addresses[memberId])?.Key == key;
 
     /// <summary>Returns the ID of the member that has an Akka address, or -1 if there is none.</summary>
-    public int FindByName(Address? address) => Array.IndexOf([.. Names], $"{address?.Host}:{address?.Port}");
+    public int FindByName(Address? address)
+    {
+        for (var i = 0; i < Count; i++)
+        {
+            var colon = Names[i].LastIndexOf(':');
+            var hasHost = colon > 0 && Names[i].AsSpan(0, colon).SequenceEqual(address?.Host);
+            if (hasHost && int.TryParse(Names[i].AsSpan(colon + 1), out var port) && port == address?.Port)
+                return i;
+        }
+        return -1;
+    }
 
     /// <summary>Records that a member has authenticated itself at its resolved address.</summary>
     public void Confirm(int memberId, long nowUs) => _confirmedAtUs[memberId] = nowUs;

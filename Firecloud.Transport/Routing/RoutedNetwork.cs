@@ -10,7 +10,7 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Transport.Routing;
 
 /// <summary>
-/// Counters of relayed datagrams. Any thread may update <see cref="SentViaRelay"/> and <see cref="RedundantCopies"/> atomically.
+/// Counters of relayed datagrams. Any thread may update <see cref="RedundantCopies"/> atomically.
 /// Only the receive thread updates the other counters.
 /// </summary>
 internal sealed class RelayCounters
@@ -19,7 +19,6 @@ internal sealed class RelayCounters
     public long Rejected;
     public long RateLimited;
     public long ReceivedViaRelay;
-    public long SentViaRelay;
     public long RedundantCopies;
 }
 
@@ -204,8 +203,6 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     {
         if (!members.TryGetAddress(path.FirstHop(member), out _, out var target, out var key))
             return;
-        if (path.HasRelays)
-            Interlocked.Increment(ref Counters.SentViaRelay);
         datagram[DatagramHeader.HopsOffset] = path.Hops;
         sender.Send(datagram, target, key);
     }

@@ -203,7 +203,7 @@ internal static class BackupCommands
                                     AllowsOtherCluster = parseResult.GetValue(force),
                                     AllowsPartial = parseResult.GetValue(partial),
                                 }.RunAsync(path, progress, cancellationToken)
-                                : FirecloudBackup.RestoreAllAsync(
+                                : FirecloudBackup.RestoreAsync(
                                     client,
                                     path,
                                     parseResult.GetValue(force),

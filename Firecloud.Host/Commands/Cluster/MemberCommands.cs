@@ -16,7 +16,9 @@ namespace Firecloud.Host.Commands.Cluster;
 /// Defines the <c>member</c> and <c>master move</c> commands, which list and change the cluster membership. See the
 /// reconfiguration section of docs/internals/protocol.md.
 /// </summary>
-internal static class MemberCommands
+/// <param name="nodesOption">The option that specifies the nodes to contact. One responding node is sufficient.</param>
+/// <param name="jsonOption">The option that selects JSON output.</param>
+internal sealed class MemberCommands(Option<string[]> nodesOption, Option<bool> jsonOption)
 {
     public static Option<bool> DryRun { get; } =
         new("--dry-run") { Description = "Print the planned steps without applying them." };
@@ -35,12 +37,9 @@ internal static class MemberCommands
         HelpName = "N",
     };
 
-    /// <param name="nodes">The option that specifies the nodes to contact. One responding node is sufficient.</param>
-    /// <param name="json">The option that selects JSON output.</param>
-    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
-        [CreateMemberCommand(nodes, json), CreateMasterCommand(nodes, json)];
+    public IEnumerable<Command> CreateAll() => [CreateMemberCommand(), CreateMasterCommand()];
 
-    private static Command CreateMemberCommand(Option<string[]> nodes, Option<bool> json)
+    private Command CreateMemberCommand()
     {
         var oldAddress = CreateAddressArgument("old", "The current address of the member");
         var newMemberAddress = CreateAddressArgument(
@@ -54,16 +53,12 @@ internal static class MemberCommands
         var votes = CreateVotesOption();
         return new Command("member", "List or change the members of a running cluster.")
         {
-            Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ =>
-                null
-            ),
+            Create("list", "List the members, their votes and any membership change in progress.", [], [], _ => null),
             CreateChangeCommand(
                 "replace",
                 "Replace a member with a new machine, which takes over the member's slot and votes.",
                 [oldAddress, newMemberAddress],
                 [],
-                nodes,
-                json,
                 r => new MemberRequest(MembershipCommand.Replace, r.GetValue(oldAddress)!, r.GetValue(newMemberAddress)!)
             ),
             CreateChangeCommand(
@@ -71,26 +66,19 @@ internal static class MemberCommands
                 "Update the address of a member.",
                 [oldAddress, newAddress],
                 [],
-                nodes,
-                json,
                 r => new MemberRequest(MembershipCommand.Move, r.GetValue(oldAddress)!, r.GetValue(newAddress)!)
             ),
-            CreateChangeCommand(
-                "add",
-                "Add a member to the cluster.",
-                [newMemberAddress],
-                [votes],
-                nodes,
-                json,
-                r => new MemberRequest(MembershipCommand.Add, "", r.GetValue(newMemberAddress)!, r.GetValue(votes))
-            ),
+            CreateChangeCommand("add", "Add a member to the cluster.", [newMemberAddress], [votes], r => new MemberRequest(
+                MembershipCommand.Add,
+                "",
+                r.GetValue(newMemberAddress)!,
+                r.GetValue(votes)
+            )),
             CreateChangeCommand(
                 "remove",
                 "Remove a member from the cluster. The removed node shuts down.",
                 [oldAddress],
                 [],
-                nodes,
-                json,
                 r => new MemberRequest(MembershipCommand.Remove, r.GetValue(oldAddress)!, "")
             ),
             CreateChangeCommand(
@@ -98,41 +86,33 @@ internal static class MemberCommands
                 "Abort the membership change in progress. Completed steps are not rolled back.",
                 [],
                 [],
-                nodes,
-                json,
                 _ => new MemberRequest(MembershipCommand.Abort, "", "")
             ),
         };
     }
 
-    private static Command CreateMasterCommand(Option<string[]> nodes, Option<bool> json)
+    private Command CreateMasterCommand()
     {
         var newMaster = CreateAddressArgument("to", "The address of the member that becomes the master");
-        var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
-        master.Subcommands.Add(
+        return new Command("master", "Manage the master, the member whose extra vote breaks ties.")
+        {
             CreateChangeCommand(
                 "move",
                 "Make another member the master by swapping its votes with those of the current master.",
                 [newMaster],
                 [],
-                nodes,
-                json,
                 r => new MemberRequest(MembershipCommand.MoveMaster, r.GetValue(newMaster)!, "")
-            )
-        );
-        return master;
+            ),
+        };
     }
 
-    private static Command CreateChangeCommand(
+    private Command CreateChangeCommand(
         string name,
         string description,
         Argument[] arguments,
         Option[] options,
-        Option<string[]> nodes,
-        Option<bool> json,
         Func<ParseResult, MemberRequest> request
-    ) =>
-        Create(name, description, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption], nodes, json, request);
+    ) => Create(name, description, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption], request);
 
     private static Option<int> CreateVotesOption()
     {
@@ -161,45 +141,28 @@ internal static class MemberCommands
         return argument;
     }
 
-    private static Command Create(
+    private Command Create(
         string name,
         string description,
         Argument[] arguments,
         Option[] options,
-        Option<string[]> nodes,
-        Option<bool> json,
         Func<ParseResult, MemberRequest?> request
     )
     {
         var command = new Command(name, description);
         foreach (var argument in arguments)
             command.Arguments.Add(argument);
-        foreach (var option in (Option[])[nodes, json, Cell, .. options])
+        foreach (var option in (Option[])[nodesOption, jsonOption, Cell, .. options])
             command.Options.Add(option);
         SecretOptions.AddTo(command);
-        command.SetAction(
-            (parseResult, cancellationToken) =>
-                ChangeTracker.RunAsync(parseResult.GetValue(json), () =>
-                    RunAsync(
-                        parseResult,
-                        parseResult.GetValue(nodes)!,
-                        request(parseResult),
-                        parseResult.GetValue(json),
-                        cancellationToken
-                    )
-                )
-        );
+        command.SetAction((r, stop) => ChangeTracker.RunAsync(r.GetValue(jsonOption), () => RunAsync(r, request(r), stop)));
         return command;
     }
 
-    private static async Task<int> RunAsync(
-        ParseResult parseResult,
-        string[] nodes,
-        MemberRequest? request,
-        bool json,
-        CancellationToken cancellationToken
-    )
+    private async Task<int> RunAsync(ParseResult parseResult, MemberRequest? request, CancellationToken cancellationToken)
     {
+        var nodes = parseResult.GetValue(nodesOption)!;
+        var json = parseResult.GetValue(jsonOption);
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
         await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
         var cell = parseResult.GetValue(Cell);
@@ -244,11 +207,9 @@ internal static class MemberCommands
 
     private static async Task WarnOfCriticalZoneAsync(FirecloudClient client, NodeStatus status)
     {
-        var peers = status.Members.Where(member => member.Reachable && member.Node != status.Node);
-        var probes = await Task.WhenAll(
-            peers.Select(peer => ClusterSurvey.ProbeAsync(client, peer.Address, TimeSpan.FromSeconds(2)))
-        );
-        NodeProbeResult[] cell = [new(status.Address, status, 0, 0), .. probes];
+        var timeout = ClusterSurvey.DefaultTimeout;
+        var survey = await ClusterSurvey.RunAsync(client, [status.Address], timeout, null, includesOtherCells: false, default);
+        NodeProbeResult[] cell = [new(status.Address, status, 0, 0), .. survey.Nodes.Where(node => node.Status is not null)];
         foreach (var finding in ClusterChecks.FindCriticalZone(cell, inventory: []))
             Printer.PrintError($"Warning: {finding.Problem} {Zones.Remedy}");
     }

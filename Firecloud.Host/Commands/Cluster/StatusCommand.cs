@@ -19,36 +19,17 @@ internal static class StatusCommand
     public static Command Create(Option<string[]> nodes, Option<bool> json, Option<Duration> timeout)
     {
         var command = new Command("status", "Print the status of all members. Exits with code 1 if any member is unhealthy.");
-        command.Options.Add(nodes);
-        command.Options.Add(json);
-        command.Options.Add(timeout);
-        command.Options.Add(Watch);
+        foreach (var option in (Option[])[nodes, json, timeout, Watch])
+            command.Options.Add(option);
         SecretOptions.AddTo(command);
         command.SetAction(
             (parseResult, cancellationToken) =>
             {
-                var requestTimeout = parseResult.GetValue(timeout).Value;
-                var options = SecretOptions.ApplyTo(
-                    parseResult,
-                    new FirecloudClientOptions { ConnectTimeout = requestTimeout, OperationTimeout = requestTimeout }
-                );
+                var seeds = parseResult.GetValue(nodes)!;
+                var options = ClientCommands.CreateOptions(parseResult, parseResult.GetValue(timeout).Value);
                 return parseResult.GetValue(Watch)
-                    ? WatchAsync(
-                        parseResult,
-                        parseResult.GetValue(nodes)!,
-                        parseResult.GetValue(json),
-                        requestTimeout,
-                        options,
-                        cancellationToken
-                    )
-                    : RunAsync(
-                        parseResult,
-                        parseResult.GetValue(nodes)!,
-                        parseResult.GetValue(json),
-                        requestTimeout,
-                        options,
-                        cancellationToken
-                    );
+                    ? WatchAsync(parseResult, seeds, parseResult.GetValue(json), options, cancellationToken)
+                    : RunAsync(parseResult, seeds, parseResult.GetValue(json), options, cancellationToken);
             }
         );
         return command;
@@ -58,7 +39,6 @@ internal static class StatusCommand
         ParseResult parseResult,
         string[] nodes,
         bool json,
-        TimeSpan requestTimeout,
         FirecloudClientOptions options,
         CancellationToken cancellationToken
     )
@@ -66,7 +46,7 @@ internal static class StatusCommand
         try
         {
             await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
-            var survey = await SurveyAsync(parseResult, client, nodes, requestTimeout, cancellationToken);
+            var survey = await SurveyAsync(parseResult, client, nodes, options.OperationTimeout, cancellationToken);
             var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
             if (json)
                 Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
@@ -84,7 +64,6 @@ internal static class StatusCommand
         ParseResult parseResult,
         string[] nodes,
         bool json,
-        TimeSpan requestTimeout,
         FirecloudClientOptions options,
         CancellationToken cancellationToken
     )
@@ -95,7 +74,7 @@ internal static class StatusCommand
         {
             while (true)
             {
-                var survey = await SurveyAsync(parseResult, client, seeds, requestTimeout, cancellationToken);
+                var survey = await SurveyAsync(parseResult, client, seeds, options.OperationTimeout, cancellationToken);
                 // Also query the discovered members in the next poll, so that polling continues if the nodes on the command line
                 // go down.
                 if (survey.Members.Count > 0)

@@ -17,6 +17,14 @@ internal static class KeyCommands
         defaultValue: null
     );
 
+    private delegate Task<int> KeyAction(
+        ParseResult parseResult,
+        FirecloudClient client,
+        StoreKey key,
+        bool json,
+        CancellationToken stop
+    );
+
     public static Command CreateGet()
     {
         var key = KeyValueArguments.CreateKeyArgument();
@@ -26,21 +34,13 @@ internal static class KeyCommands
         };
         var command = CreateKeyCommand("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
         command.Options.Add(raw);
-        command.SetAction(
-            (parseResult, cancellationToken) =>
-                ClientCommands.RunAsync(parseResult, async (client, _) =>
-                    await Printer.PrintValueAsync(
-                        await CollectionReader.OpenAsync(
-                            client.Operations,
-                            KeyValueArguments.GetKey(parseResult, key),
-                            cancellationToken
-                        ),
-                        parseResult.GetValue(ClientCommands.JsonOption),
-                        parseResult.GetValue(raw)
-                    )
-                )
+        return WithAction(command, key, async (parseResult, client, name, json, stop) =>
+            await Printer.PrintValueAsync(
+                await CollectionReader.OpenAsync(client.Operations, name, stop),
+                json,
+                parseResult.GetValue(raw)
+            )
         );
-        return command;
     }
 
     public static Command CreatePut()
@@ -52,22 +52,14 @@ internal static class KeyCommands
         KeyValueArguments.AddValueOptions(command, value);
         command.Options.Add(TimeToLiveOption);
         command.Options.Add(printPrevious);
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
-                {
-                    var name = KeyValueArguments.GetKey(parseResult, key);
-                    var newValue = (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value;
-                    var expiry = GetExpiry(parseResult);
-                    return parseResult.GetValue(printPrevious)
-                        ? Printer.PrintPutResult(
-                            await client.GetAndPutAsync(name, newValue, expiry, cancellationToken),
-                            parseResult.GetValue(ClientCommands.JsonOption)
-                        )
-                        : Printer.PrintVersion(
-                            await client.PutAsync(name, newValue, expiry, cancellationToken),
-                            parseResult.GetValue(ClientCommands.JsonOption)
-                        );
-                }));
-        return command;
+        return WithAction(command, key, async (parseResult, client, name, json, stop) =>
+        {
+            var newValue = (await KeyValueArguments.ReadValueAsync(parseResult, value, stop))!.Value;
+            var expiry = GetExpiry(parseResult);
+            return parseResult.GetValue(printPrevious)
+                ? Printer.PrintPutResult(await client.GetAndPutAsync(name, newValue, expiry, stop), json)
+                : Printer.PrintVersion(await client.PutAsync(name, newValue, expiry, stop), json);
+        });
     }
 
     public static Command CreateDelete()
@@ -79,16 +71,13 @@ internal static class KeyCommands
         };
         var command = CreateKeyCommand("delete", "Delete a key.", key);
         command.Options.Add(printPrevious);
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
-                {
-                    var name = KeyValueArguments.GetKey(parseResult, key);
-                    var json = parseResult.GetValue(ClientCommands.JsonOption);
-                    if (parseResult.GetValue(printPrevious))
-                        return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, cancellationToken), json);
-                    await client.DeleteAsync(name, cancellationToken);
-                    return Printer.PrintDone(json);
-                }));
-        return command;
+        return WithAction(command, key, async (parseResult, client, name, json, stop) =>
+        {
+            if (parseResult.GetValue(printPrevious))
+                return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, stop), json);
+            await client.DeleteAsync(name, stop);
+            return Printer.PrintDone(json);
+        });
     }
 
     public static Command CreateCompareAndSet()
@@ -127,24 +116,22 @@ internal static class KeyCommands
             if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
                 result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+        return WithAction(command, key, async (parseResult, client, name, json, stop) =>
+        {
+            var newValue = await KeyValueArguments.ReadValueAsync(parseResult, value, stop);
+            var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
+            var expiry = GetExpiry(parseResult);
+            var swapResult = await (
+                (parseResult.GetValue(expected), newValue) switch
                 {
-                    var name = KeyValueArguments.GetKey(parseResult, key);
-                    var newValue = await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken);
-                    var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
-                    var expiry = GetExpiry(parseResult);
-                    var swapResult = await (
-                        (parseResult.GetValue(expected), newValue) switch
-                        {
-                            ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, expiry, cancellationToken),
-                            ({ } text, null) => client.CompareAndDeleteAsync(name, text, cancellationToken),
-                            (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, expiry, cancellationToken),
-                            (null, null) => client.CompareAndDeleteAsync(name, expectedVersion, cancellationToken),
-                        }
-                    );
-                    return Printer.PrintCompareAndSetResult(swapResult, parseResult.GetValue(ClientCommands.JsonOption));
-                }));
-        return command;
+                    ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, expiry, stop),
+                    ({ } text, null) => client.CompareAndDeleteAsync(name, text, stop),
+                    (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, expiry, stop),
+                    (null, null) => client.CompareAndDeleteAsync(name, expectedVersion, stop),
+                }
+            );
+            return Printer.PrintCompareAndSetResult(swapResult, json);
+        });
     }
 
     public static Command CreateIncrement()
@@ -161,20 +148,9 @@ internal static class KeyCommands
             key,
             delta
         );
-        command.SetAction(
-            (parseResult, cancellationToken) =>
-                ClientCommands.RunAsync(parseResult, async (client, _) =>
-                    Printer.PrintNumber(
-                        await client.IncrementAsync(
-                            KeyValueArguments.GetKey(parseResult, key),
-                            parseResult.GetValue(delta),
-                            cancellationToken: cancellationToken
-                        ),
-                        parseResult.GetValue(ClientCommands.JsonOption)
-                    )
-                )
+        return WithAction(command, key, async (parseResult, client, name, json, stop) =>
+            Printer.PrintNumber(await client.IncrementAsync(name, parseResult.GetValue(delta), cancellationToken: stop), json)
         );
-        return command;
     }
 
     public static Command CreateTimeToLive()
@@ -185,17 +161,9 @@ internal static class KeyCommands
             "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.",
             key
         );
-        command.SetAction(
-            (parseResult, cancellationToken) =>
-                ClientCommands.RunAsync(parseResult, async (client, _) =>
-                    Printer.PrintTimeToLive(
-                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
-                        parseResult.GetValue(ClientCommands.JsonOption),
-                        client.Time
-                    )
-                )
+        return WithAction(command, key, async (_, client, name, json, stop) =>
+            Printer.PrintTimeToLive(await client.GetAsync(name, stop), json, client.Time)
         );
-        return command;
     }
 
     private static Command CreateKeyCommand(string name, string description, Argument<string> key, params Argument[] arguments)
@@ -205,6 +173,17 @@ internal static class KeyCommands
             command.Arguments.Add(argument);
         KeyValueArguments.AddKeyOptions(command, key);
         command.Options.Add(ClientCommands.JsonOption);
+        return command;
+    }
+
+    private static Command WithAction(Command command, Argument<string> key, KeyAction run)
+    {
+        command.SetAction(
+            (r, stop) =>
+                ClientCommands.RunAsync(r, (client, _) =>
+                    run(r, client, KeyValueArguments.GetKey(r, key), r.GetValue(ClientCommands.JsonOption), stop)
+                )
+        );
         return command;
     }
 

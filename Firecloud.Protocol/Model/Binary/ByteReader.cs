@@ -8,22 +8,8 @@ namespace Firecloud.Protocol.Model;
 /// Thrown when binary data does not have the expected format. A malformed frame is dropped and counted, and a malformed store or
 /// backup is rejected.
 /// </summary>
-internal sealed class MalformedBytesException : Exception
-{
-    /// <summary>Initializes the exception without a message.</summary>
-    public MalformedBytesException() { }
-
-    /// <summary>Initializes the exception with a message.</summary>
-    /// <param name="message">A description of the problem, including the invalid value.</param>
-    public MalformedBytesException(string message)
-        : base(message) { }
-
-    /// <summary>Initializes the exception with a message and an inner exception.</summary>
-    /// <param name="message">A description of the problem, including the invalid value.</param>
-    /// <param name="innerException">The exception that caused this exception.</param>
-    public MalformedBytesException(string message, Exception innerException)
-        : base(message, innerException) { }
-}
+internal sealed class MalformedBytesException(string message, Exception? innerException = null)
+    : Exception(message, innerException);
 
 /// <summary>
 /// Reads the encoding that <see cref="ByteWriter"/> produces. Every length is checked against the remaining input before anything

@@ -7,22 +7,7 @@ namespace Firecloud.Protocol.Model;
 /// The exception that is thrown when an internal invariant is violated. It always indicates a bug in Firecloud, never invalid
 /// input, and it stops the node.
 /// </summary>
-internal sealed class InvariantViolationException : Exception
-{
-    /// <summary>Initializes a new instance with the default message.</summary>
-    public InvariantViolationException() { }
-
-    /// <summary>Initializes a new instance with the specified message.</summary>
-    /// <param name="message">A description of the expected condition and the actual values.</param>
-    public InvariantViolationException(string message)
-        : base(message) { }
-
-    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
-    /// <param name="message">A description of the expected condition and the actual values.</param>
-    /// <param name="innerException">The exception that caused this exception.</param>
-    public InvariantViolationException(string message, Exception innerException)
-        : base(message, innerException) { }
-}
+internal sealed class InvariantViolationException(string message) : Exception(message);
 
 /// <summary>Provides assertions that are also checked in release builds.</summary>
 internal static class Invariant

@@ -8,6 +8,28 @@ internal static class Responses
     /// <summary>Returns a response that consists of an error.</summary>
     public static ResponseWriter Fail(string error) => writer => writer.Error(error);
 
+    /// <summary>Responds with the error of a request, or calls <paramref name="respond"/> if it has none.</summary>
+    public static ResponseWriter RespondTo(RespRequest request, Action<RespWriter, RespRequest> respond) =>
+        writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else
+                respond(writer, request);
+        };
+
+    /// <summary>Responds with the numeric result of an update that is applied unless the value would become too long.</summary>
+    public static ResponseWriter RespondWithNumber(CommandCall call, RespRequest update) =>
+        writer =>
+        {
+            if (update.Error is { } error)
+                writer.Error(error);
+            else if (update.Applied)
+                writer.Integer(update.Result.Number);
+            else
+                writer.Error(ValueTooLong(call));
+        };
+
     /// <summary>Creates a response of 1 if the operation was applied, or 0 if it was not.</summary>
     public static ResponseWriter RespondWithApplied(RespRequest request) =>
         writer =>

@@ -98,17 +98,8 @@ internal static class CollectionCommands
     }
 
     /// <summary>Runs an operation on the command's first key, and writes either its error or the given response.</summary>
-    public static ResponseWriter Run(CommandCall call, Operation operation, Action<RespWriter, RespRequest> respond)
-    {
-        var request = call.Submit(call[1], operation);
-        return writer =>
-        {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else
-                respond(writer, request);
-        };
-    }
+    public static ResponseWriter Run(CommandCall call, Operation operation, Action<RespWriter, RespRequest> respond) =>
+        RespondTo(call.Submit(call[1], operation), respond);
 
     /// <summary>Runs an operation that modifies a collection, and responds with the number of changed elements.</summary>
     public static ResponseWriter Edit(CommandCall call, Operation edit) =>

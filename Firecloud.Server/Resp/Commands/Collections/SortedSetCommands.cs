@@ -73,30 +73,8 @@ internal static class SortedSetCommands
             "Returns the scores of the given members, with null for each member that does not exist.",
             GetScores
         ),
-        Define(
-            "ZRANK",
-            -3,
-            Reads | Fast,
-            "2.0.0",
-            "key member [WITHSCORE]",
-            "Returns the zero-based position of a member in ascending order, or null if the member does not exist.",
-            call => Rank(call, isReversed: false)
-        ) with
-        {
-            Differences = "Redis has WITHSCORE only in version 7.2 and later.",
-        },
-        Define(
-            "ZREVRANK",
-            -3,
-            Reads | Fast,
-            "2.0.0",
-            "key member [WITHSCORE]",
-            "Returns the zero-based position of a member in descending order, or null if the member does not exist.",
-            call => Rank(call, isReversed: true)
-        ) with
-        {
-            Differences = "Redis has WITHSCORE only in version 7.2 and later.",
-        },
+        DefineRank("ZRANK", "ascending", isReversed: false),
+        DefineRank("ZREVRANK", "descending", isReversed: true),
         Define(
             "ZRANDMEMBER",
             -2,
@@ -109,6 +87,18 @@ internal static class SortedSetCommands
         ),
         DefineScan("ZSCAN", "members of a sorted set and their scores"),
     ];
+
+    private static CommandSpec DefineRank(string name, string order, bool isReversed) =>
+        Define(
+            name,
+            -3,
+            Reads | Fast,
+            "2.0.0",
+            "key member [WITHSCORE]",
+            $"Returns the zero-based position of a member in {order} order, or null if the member does not exist.",
+            call => Rank(call, isReversed),
+            "Redis has WITHSCORE only in version 7.2 and later."
+        );
 
     private static ResponseWriter Add(CommandCall call, ScoreOptions options)
     {

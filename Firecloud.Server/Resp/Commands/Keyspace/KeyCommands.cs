@@ -149,17 +149,10 @@ internal static class KeyCommands
         };
     }
 
-    private static ResponseWriter Type(CommandCall call)
-    {
-        var get = call.Submit(call[1], Operation.Get);
-        return writer =>
-        {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Simple(get.Result.Value is null ? "none" : ValueKinds.GetName(get.Result.ValueKind));
-        };
-    }
+    private static ResponseWriter Type(CommandCall call) =>
+        RespondTo(call.Submit(call[1], Operation.Get), (writer, get) =>
+            writer.Simple(get.Result.Value is null ? "none" : ValueKinds.GetName(get.Result.ValueKind))
+        );
 
     private static ResponseWriter DeleteIf(CommandCall call)
     {

@@ -65,15 +65,12 @@ internal static class LockCommands
     {
         if (ExpiryTime.Parse(call, 3, ExpiryFormat.Milliseconds, out var time) is { } timeError)
             return writer => writer.Error(timeError);
-        var request = call.SubmitToLock(call[1], time.ApplyTo(operation));
-        return writer =>
+        return Responses.RespondTo(call.SubmitToLock(call[1], time.ApplyTo(operation)), (writer, request) =>
         {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else if (request.Applied)
+            if (request.Applied)
                 writer.Bulk(request.Result.Version.ToToken());
             else
                 writer.Null();
-        };
+        });
     }
 }

@@ -37,15 +37,12 @@ internal static class ObjectCommand
         };
         if (writeResponse is null || call.Count != 3)
             return Subcommands.HandleUnmatched(call);
-        var get = call.Submit(call[2], Operation.Get);
-        return writer =>
+        return Responses.RespondTo(call.Submit(call[2], Operation.Get), (writer, get) =>
         {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else if (get.Result.Value is not null)
+            if (get.Result.Value is not null)
                 writeResponse(writer, get.Result);
             else
                 writer.Null();
-        };
+        });
     }
 }

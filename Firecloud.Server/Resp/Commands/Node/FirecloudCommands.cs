@@ -83,15 +83,13 @@ internal static class FirecloudCommands
                 );
         }
         var request = call.Submit(call[1], Operation.CompareAndSet(version, call[3]));
-        return writer =>
+        return Responses.RespondTo(request, (writer, request) =>
         {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else if (request.Applied)
+            if (request.Applied)
                 writer.Bulk(request.Result.Version.ToString());
             else
                 writer.Null();
-        };
+        });
     }
 
     private static async Task<ResponseWriter> StatusAsync(CommandCall call, Action<RespWriter, NodeStatus> write)

@@ -123,15 +123,7 @@ internal static class BitCommands
             return Fail(ValueTooLong(call));
         var update = new Update { Change = UpdateChange.SetBit, Offset = (int)offset };
         var request = call.Submit(call[1], Operation.FromUpdate(update, [(byte)(call[3][0] - '0')]));
-        return writer =>
-        {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else if (request.Applied)
-                writer.Integer(request.Result.Number);
-            else
-                writer.Error(ValueTooLong(call));
-        };
+        return RespondWithNumber(call, request);
     }
 
     private static ResponseWriter GetBit(CommandCall call)
@@ -193,17 +185,8 @@ internal static class BitCommands
 
     private delegate long BitQuery(ReadOnlySpan<byte> value);
 
-    private static ResponseWriter ReadAndCompute(CommandCall call, BitQuery query)
-    {
-        var get = call.Submit(call[1], Operation.Get);
-        return writer =>
-        {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Integer(query(get.Result.Value));
-        };
-    }
+    private static ResponseWriter ReadAndCompute(CommandCall call, BitQuery query) =>
+        RespondTo(call.Submit(call[1], Operation.Get), (writer, get) => writer.Integer(query(get.Result.Value)));
 
     // Parses the optional BYTE or BIT argument into the number of offset units per byte, which is 1 or 8.
     private static bool TryParseUnit(CommandCall call, int index, out int unitsPerByte)

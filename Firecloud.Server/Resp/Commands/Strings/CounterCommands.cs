@@ -90,17 +90,15 @@ internal static class CounterCommands
         if (!Decimals.TryRead(call[2], out _))
             return writer => writer.Error(RespFloats.GetIncrementError(call[2], RespErrors.NotAFloat));
         var request = call.Submit(call[1], Operation.FromUpdate(AddDecimal, call[2]));
-        return writer =>
+        return Responses.RespondTo(request, (writer, request) =>
         {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else if (!request.Applied)
+            if (!request.Applied)
                 writer.Error(GetIncrementError(request));
             else if (request.Result.ValueKnown)
                 writer.Bulk(request.Result.Value);
             else
                 writer.Error(RespErrors.ResultUnavailable);
-        };
+        });
     }
 
     private static string GetIncrementError(RespRequest request) =>

@@ -156,27 +156,15 @@ internal static class StringCommands
 
     /// <summary>Creates a response that contains the result of a read operation.</summary>
     public static ResponseWriter RespondWithValue(RespRequest get) =>
-        writer =>
-        {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Bulk(get.Result.Value);
-        };
+        RespondTo(get, (writer, get) => writer.Bulk(get.Result.Value));
 
-    private static ResponseWriter Digest(CommandCall call)
-    {
-        var get = call.Submit(call[1], Operation.Get);
-        return writer =>
+    private static ResponseWriter Digest(CommandCall call) => RespondTo(call.Submit(call[1], Operation.Get), (writer, get) =>
         {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else if (Update.ComputeDigest(get.Result.Value) is { } digest)
+            if (Update.ComputeDigest(get.Result.Value) is { } digest)
                 writer.Bulk(Convert.ToHexStringLower(digest));
             else
                 writer.Null();
-        };
-    }
+        });
 
     private static ResponseWriter MSetNx(CommandCall call)
     {
@@ -201,14 +189,7 @@ internal static class StringCommands
     /// Creates a response that contains the value returned by an update. If the update's condition failed, the response contains
     /// the key's current value.
     /// </summary>
-    public static ResponseWriter RespondWithReturnedValue(RespRequest request) =>
-        writer =>
-        {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else
-                WriteValueIfAvailable(writer, request);
-        };
+    public static ResponseWriter RespondWithReturnedValue(RespRequest request) => RespondTo(request, WriteValueIfAvailable);
 
     // Writes the returned value, or an error if the value is unavailable. This can happen after a retry, if the first attempt was
     // applied and the key has since been overwritten.
@@ -239,25 +220,15 @@ internal static class StringCommands
             ? Fail(argumentError)
             : Ok(call.Submit(call[1], time.ApplyTo(Operation.Put(call[3]))));
 
-    private static ResponseWriter Ok(RespRequest request) =>
-        writer =>
-        {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Ok();
-        };
+    private static ResponseWriter Ok(RespRequest request) => RespondTo(request, (writer, _) => writer.Ok());
 
-    private static ResponseWriter OkOrNull(RespRequest request) =>
-        writer =>
+    private static ResponseWriter OkOrNull(RespRequest request) => RespondTo(request, (writer, request) =>
         {
-            if (request.Error is { } error)
-                writer.Error(error);
-            else if (request.Applied)
+            if (request.Applied)
                 writer.Ok();
             else
                 writer.Null();
-        };
+        });
 
     // Creates the response to a conditional SET with the GET option. If the write was applied, the response is the value that
     // the condition required (nil for NX). Otherwise, the response is the current value.

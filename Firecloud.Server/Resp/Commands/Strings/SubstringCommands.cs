@@ -21,7 +21,7 @@ internal static class SubstringCommands
             Since = "2.0.0",
             Keys = KeyPositions.One,
             Summary = "Appends bytes to a value and returns the new length. A missing key is treated as an empty value.",
-            Plan = call => RespondWithNewLength(call, call.Submit(call[1], Operation.FromUpdate(AppendUpdate, call[2]))),
+            Plan = call => RespondWithNumber(call, call.Submit(call[1], Operation.FromUpdate(AppendUpdate, call[2]))),
         },
         new("SETRANGE", 4, CommandFlags.Write)
         {
@@ -77,41 +77,19 @@ internal static class SubstringCommands
         if (offset > MaxRedisStringBytes - call[3].Length)
             return Fail("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
         var update = new Update { Change = UpdateChange.SetRange, Offset = (int)offset };
-        return RespondWithNewLength(call, call.Submit(call[1], Operation.FromUpdate(update, call[3])));
+        return RespondWithNumber(call, call.Submit(call[1], Operation.FromUpdate(update, call[3])));
     }
 
-    private static ResponseWriter RespondWithNewLength(CommandCall call, RespRequest update) =>
-        writer =>
-        {
-            if (update.Error is { } error)
-                writer.Error(error);
-            else if (update.Applied)
-                writer.Integer(update.Result.Number);
-            else
-                writer.Error(ValueTooLong(call));
-        };
-
     private static ResponseWriter RespondWithLength(RespRequest get) =>
-        writer =>
-        {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Integer(get.Result.Value?.Length ?? 0);
-        };
+        RespondTo(get, (writer, get) => writer.Integer(get.Result.Value?.Length ?? 0));
 
     private static ResponseWriter GetRange(CommandCall call)
     {
         if (!call.TryGetInteger(2, out var start) || !call.TryGetInteger(3, out var end))
             return Fail(RespErrors.NotAnInteger);
-        var get = call.Submit(call[1], Operation.Get);
-        return writer =>
-        {
-            if (get.Error is { } error)
-                writer.Error(error);
-            else
-                writer.Bulk(get.Result.Value.AsSpan()[ToRange(start, end, get.Result.Value?.Length ?? 0)]);
-        };
+        return RespondTo(call.Submit(call[1], Operation.Get), (writer, get) =>
+            writer.Bulk(get.Result.Value.AsSpan()[ToRange(start, end, get.Result.Value?.Length ?? 0)])
+        );
     }
 
     /// <summary>

@@ -1,0 +1,25 @@
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+
+namespace Firecloud.TestSupport.Clients;
+
+/// <summary>Runs the steps of <c>firecloud import</c> in the test process.</summary>
+internal static class TestImport
+{
+    /// <summary>Imports JSON lines, and returns their number.</summary>
+    public static async Task<long> RunAsync(
+        FirecloudClient client,
+        Stream input,
+        bool ignoreVersions = false,
+        IProgress<BulkProgress>? progress = null
+    )
+    {
+        var cluster = await ClusterView.FetchAsync(client, default);
+        var target = new ClusterKeys(client, cluster, default) { IgnoresVersions = ignoreVersions };
+        using var transfer = new Transfer(new LinesSource(input, cluster.Limits, default), target, default);
+        if (input.CanSeek)
+            await transfer.CheckAsync(progress);
+        await transfer.WriteAsync("import", deletesExtraKeys: false, progress);
+        return transfer.WrittenRecords;
+    }
+}
