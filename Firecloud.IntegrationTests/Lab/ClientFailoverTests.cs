@@ -26,7 +26,7 @@ public sealed class ClientFailoverTests(ITestOutputHelper output)
         await using var cluster = await ProcessCluster.StartAsync(options with { Settings = $"{options.Settings}\n{listeners}" });
         var proxyAddress = $"127.0.0.1:{FreePorts.Tcp(1)[0]}";
         await using var proxy = StartProxy(network, proxyAddress);
-        await Processes.Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => Enumerable.Range(1, Nodes - 1).All(node => proxy.Log.Contains($"node-{node} is stopping")),
             "HAProxy did not select the master."
         );

@@ -1,4 +1,3 @@
-using Firecloud.IntegrationTests.Processes;
 using Firecloud.Protocol.Messages;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -72,13 +71,14 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
             Assert.Equal(0, exitCode);
             Assert.DoesNotContain("F221", cluster.Node(node).Log);
             cluster.Start(node);
-            await cluster.UntilAsync(node, status =>
-                status.Serving && status.Members.All(each => each is { Reachable: true, Voting: true })
-            );
+            await cluster.UntilAsync(node, status => status.Serving && Settling.AllVote(status));
         }
         var move = new MemberRequest(MembershipCommand.MoveMaster, cluster.Addresses[3], "");
         await cluster.Client.Nodes.ExecuteCommandAsync(cluster.Addresses[1], move, TimeSpan.FromSeconds(10));
-        await Poll.UntilAsync(() => cluster.Node(3).Log.Contains("is the primary"), "The new master did not become the primary.");
+        await Polling.UntilAsync(
+            () => cluster.Node(3).Log.Contains("is the primary"),
+            "The new master did not become the primary."
+        );
     }
 
     private async Task<ClientOperation[]> RunAsync(string library, bool isRedis, Func<SentinelDeployment, Task> maintain)

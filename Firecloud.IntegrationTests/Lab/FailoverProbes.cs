@@ -1,6 +1,6 @@
 using System.Globalization;
 using Firecloud.IntegrationTests.Docs;
-using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Hangfire;
 using StackExchange.Redis;
@@ -91,7 +91,7 @@ public sealed class FailoverProbes : IAsyncDisposable
     /// <returns>The times in milliseconds, with null for a library that has not recovered within the limit.</returns>
     internal async Task<Dictionary<string, long?>> MeasureAsync(long sinceMs, TimeSpan limit)
     {
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => NowMs - sinceMs > limit.TotalMilliseconds || _names.TrueForAll(name => FindEnd(name, sinceMs) is not null),
             "The measurement did not end."
         );

@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using System.Net.Sockets;
 using Firecloud.Client;
-using Firecloud.IntegrationTests.Processes;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Clients;
@@ -75,16 +74,14 @@ public sealed class PlannedRestartTests(ITestOutputHelper output)
         output.WriteLine($"Node {node} stopped in {elapsed.TotalMilliseconds:0} ms.");
         Assert.Equal(0, exitCode);
         cluster.Start(node);
-        await cluster.UntilAsync((node + 1) % Nodes, status =>
-            status.Members.All(each => each is { Reachable: true, Voting: true })
-        );
+        await cluster.UntilAsync((node + 1) % Nodes, Settling.AllVote);
         await cluster.UntilAsync(node, status => status.Serving && (node != 0 || status.Counters["shardsOwned"] > 0));
     }
 
     private Task UntilProgressAsync()
     {
         var target = _acknowledged.GetValueOrDefault("counter") + 300;
-        return Poll.UntilAsync(() => _acknowledged.GetValueOrDefault("counter") >= target, "The clients made no progress.");
+        return Polling.UntilAsync(() => _acknowledged.GetValueOrDefault("counter") >= target, "The clients made no progress.");
     }
 
     private IEnumerable<Task> StartRedisClients(LabNetwork network)

@@ -1,6 +1,5 @@
 using System.Net.Security;
 using Firecloud.Actors.Settings;
-using Firecloud.IntegrationTests.Processes;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Clusters;
@@ -64,7 +63,7 @@ internal sealed class SentinelDeployment : IAsyncDisposable
     {
         var url = $"rediss://app:{Password}@{Sentinels[1]}";
         await Command.RunAsync(Command.Program("redis-cli", "--cacert", CaFile, "-u", url, "SENTINEL", "FAILOVER", "firecloud"));
-        await Poll.UntilAsync(() => _redis[0].Log.Contains("Connecting to MASTER"), "The master did not become a replica.");
+        await Polling.UntilAsync(() => _redis[0].Log.Contains("Connecting to MASTER"), "The master did not become a replica.");
     }
 
     public async ValueTask DisposeAsync()
@@ -90,7 +89,7 @@ internal sealed class SentinelDeployment : IAsyncDisposable
                 """,
             }
         );
-        await Poll.UntilAsync(() => _cluster.Node(0).Log.Contains("is the primary"), "The master did not become the primary.");
+        await Polling.UntilAsync(() => _cluster.Node(0).Log.Contains("is the primary"), "The master did not become the primary.");
     }
 
     private async Task StartRedisAsync()
@@ -100,14 +99,14 @@ internal sealed class SentinelDeployment : IAsyncDisposable
         for (var node = 0; node < RedisServers; node++)
         {
             StartRedis(node, 6379, $"repl-diskless-sync-delay 0\n{(node == 0 ? "" : $"replicaof {master}")}");
-            await Poll.UntilAsync(
+            await Polling.UntilAsync(
                 () => _redis[^1].Log.Contains(node == 0 ? "Ready to accept" : "Finished with success"),
                 "Redis did not start."
             );
         }
         for (var node = 0; node < RedisServers; node++)
             StartRedis(node, SentinelPort, monitor, "--sentinel");
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => _redis.Skip(RedisServers).All(each => each.Log.Split("+sentinel sentinel").Length >= RedisServers),
             "The Sentinels did not find each other."
         );

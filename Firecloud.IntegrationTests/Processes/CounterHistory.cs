@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
@@ -16,7 +17,7 @@ internal sealed class CounterHistory
     public static async Task UntilAcknowledgedAsync(IEnumerable<CounterHistory> counters, int count, Task load)
     {
         var targets = counters.Select(counter => (Counter: counter, Count: counter._acknowledged.Count + count)).ToArray();
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => load.IsCompleted || targets.All(target => target.Counter._acknowledged.Count >= target.Count),
             $"A counter did not acknowledge {count} more increments."
         );

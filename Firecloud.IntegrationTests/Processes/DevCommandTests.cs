@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Net;
 using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Runtime;
@@ -86,7 +87,7 @@ public sealed class DevCommandTests
 
     private static async Task WaitUntilReadyAsync(ServerProcess dev)
     {
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => !dev.IsRunning || dev.Log.Contains("Ctrl-C", StringComparison.Ordinal),
             "The cluster did not start."
         );

@@ -34,8 +34,7 @@ public sealed class FailureTests(SharedCluster shared)
         // could be mistaken for the status of the restarted process.
         await cluster.UntilUnreachableAsync(2);
         cluster.Start(2);
-        foreach (var node in cluster.RunningNodes.ToArray())
-            await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        await cluster.UntilSettledAsync();
         Assert.Contains("Recovery is complete: ", cluster.Node(2).Log, StringComparison.Ordinal);
 
         // Verify that the vote of the recovered node counts. Without the master, a quorum needs all three remaining nodes.

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
@@ -39,9 +40,9 @@ public sealed class IncrementFailoverTests(SharedDiskCluster shared)
             var counting = Task.WhenAll(
                 Enumerable.Range(0, Clients).Select(i => Task.Run(() => CountAsync(clients[i / 4], $"{prefix}counter {i % 4}")))
             );
-            await Poll.UntilAsync(() => Volatile.Read(ref remaining) < perRound * 3 / 4, "The increments make no progress.");
+            await Polling.UntilAsync(() => Volatile.Read(ref remaining) < perRound * 3 / 4, "The increments make no progress.");
             await cluster.Node(kill % 4).KillAsync();
-            await Poll.UntilAsync(() => Volatile.Read(ref remaining) < perRound / 2, "The increments stopped after the kill.");
+            await Polling.UntilAsync(() => Volatile.Read(ref remaining) < perRound / 2, "The increments stopped after the kill.");
             await shared.HealthyAsync();
             await counting;
         }

@@ -1,5 +1,6 @@
 using System.Globalization;
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -32,10 +33,10 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
         {
             for (var round = 0; round < rounds; round++)
             {
-                await Poll.UntilOperationsAsync(load, 500 + random.Next(1000));
+                await Polling.UntilOperationsAsync(load, 500 + random.Next(1000));
                 await cluster.KillAllAsync();
                 await shared.HealthyAsync();
-                await Poll.UntilOperationsAsync(load, 500);
+                await Polling.UntilOperationsAsync(load, 500);
             }
         });
         output.WriteLine($"{rounds} times killed: {result}");

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -68,7 +69,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 120 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");
-        await Poll.UntilAsync(() => !IsRunning(step), "The program outlived the firecloud process.");
+        await Polling.UntilAsync(() => !IsRunning(step), "The program outlived the firecloud process.");
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -1,4 +1,5 @@
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -26,12 +27,12 @@ public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper 
         {
             foreach (var victim in victims)
             {
-                await Poll.UntilOperationsAsync(load, 200);
+                await Polling.UntilOperationsAsync(load, 200);
                 await cluster.Node(victim).KillAsync();
-                await Poll.UntilOperationsAsync(load, 200);
+                await Polling.UntilOperationsAsync(load, 200);
                 await cluster.RestartAsync(victim);
                 foreach (var liveNode in cluster.RunningNodes.ToArray())
-                    await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                    await cluster.UntilAsync(liveNode, Settling.AllVote);
             }
         });
         output.WriteLine($"{result}");

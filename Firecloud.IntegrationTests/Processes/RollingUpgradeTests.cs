@@ -103,7 +103,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
             for (var node = _cluster.Count - 1; node >= 0; node--)
             {
                 Assert.Equal(0, (await _cluster.Node(node).TerminateAsync()).ExitCode);
-                await Poll.UntilOperationsAsync(strings, 50);
+                await Polling.UntilOperationsAsync(strings, 50);
                 if (node == WipedNode && build == NewBuild)
                     Directory.Delete(_cluster.GetDataDirectory(node), recursive: true);
                 _cluster.Start(node, build);
@@ -118,8 +118,8 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
             var targets = Array.ConvertAll(completed, count => count + 5);
             foreach (var tool in new[] { OldBuild, NewBuild })
                 Assert.Equal($"{++_toolIncrements}", await RunToolAsync(tool, "incr", "tools", "--timeout", "30000"));
-            await Poll.UntilOperationsAsync(strings, 100);
-            await Poll.UntilAsync(
+            await Polling.UntilOperationsAsync(strings, 100);
+            await Polling.UntilAsync(
                 () => workers.Any(worker => worker.IsFaulted) || completed.Zip(targets).All(pair => pair.First >= pair.Second),
                 $"{stage}, and the load has stalled."
             );

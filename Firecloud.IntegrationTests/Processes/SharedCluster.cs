@@ -37,7 +37,7 @@ public class SharedCluster : IAsyncLifetime
     internal async Task UntilAllVoteAsync()
     {
         for (var node = 0; node < 4; node++)
-            await Cluster.UntilAsync(node, s => s.Serving && s.Members.All(m => m is { Reachable: true, Voting: true }));
+            await Cluster.UntilAsync(node, s => s.Serving && Settling.AllVote(s));
     }
 
     /// <summary>Returns a key prefix that no other test has used in this cluster.</summary>

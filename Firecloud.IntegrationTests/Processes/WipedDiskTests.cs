@@ -1,4 +1,5 @@
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -30,12 +31,12 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
         {
             foreach (var node in victims)
             {
-                await Poll.UntilOperationsAsync(load, 200);
+                await Polling.UntilOperationsAsync(load, 200);
                 await cluster.Node(node).KillAsync();
                 Directory.Delete(cluster.GetDataDirectory(node), recursive: true);
                 cluster.Start(node);
                 foreach (var liveNode in cluster.RunningNodes.ToArray())
-                    await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                    await cluster.UntilAsync(liveNode, Settling.AllVote);
                 Assert.Contains("started with the empty data directory", cluster.Node(node).Log, StringComparison.Ordinal);
             }
         });

@@ -52,7 +52,7 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
                 await cluster.Node(2).KillAsync();
                 await load.WaitForBatchesAsync(300);
                 cluster.Start(2);
-                await cluster.UntilAsync(2, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                await cluster.UntilAsync(2, Settling.AllVote);
                 await load.WaitForBatchesAsync(200);
                 // Kill node 0, which is the master and has two votes.
                 await cluster.Node(0).KillAsync();

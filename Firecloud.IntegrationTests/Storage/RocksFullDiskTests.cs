@@ -1,8 +1,8 @@
 // Tests the RocksDB store on a disk that fills up. Deletes must keep working while the disk is full. When space is
 // freed, the store must resume normal operation without a restart.
-using System.Diagnostics;
 using System.Security.Cryptography;
 using Firecloud.Storage;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -13,7 +13,6 @@ public sealed class RocksFullDiskTests : IDisposable
 {
     private const long ReserveBytes = 12 << 20;
     private static readonly string LargeValue = new('v', 20_000);
-    private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(1);
     private readonly SmallDisk _disk = new(64);
     private readonly StoreFixture _fixture = new();
     private ulong _sequence;
@@ -65,7 +64,7 @@ public sealed class RocksFullDiskTests : IDisposable
         store.Poll();
         Assert.True(store.IsExhausted);
         store.Flush();
-        await WaitUntilAsync(() => store.BackgroundErrors > 0);
+        await Polling.UntilAsync(() => store.BackgroundErrors > 0);
         store.Poll();
         Assert.True(store.IsExhausted);
         _disk.FillAllBut(-1);
@@ -73,7 +72,7 @@ public sealed class RocksFullDiskTests : IDisposable
         // The disk has free space again, but the store still reports IsExhausted because RocksDB has not retried the failed flush
         // yet.
         Assert.Equal((false, true), (store.IsFull, store.IsExhausted));
-        await WaitUntilAsync(() =>
+        await Polling.UntilAsync(() =>
         {
             store.Poll();
             return !store.IsExhausted;
@@ -97,11 +96,11 @@ public sealed class RocksFullDiskTests : IDisposable
 
         foreach (var batch in Enumerable.Range(0, keys).Where(key => key % 3 == 0).Chunk(500))
         {
-            await WaitUntilAsync(() => !store.Poll().IsExhausted);
+            await Polling.UntilAsync(() => !store.Poll().IsExhausted);
             await WriteAsync(store, batch, valueBytes: 0);
         }
 
-        await WaitUntilAsync(() => !store.Poll().IsFull);
+        await Polling.UntilAsync(() => !store.Poll().IsFull);
         Assert.Equal((keys * 2 / 3, 0), (store.Totals.Keys, store.BackgroundErrors));
     }
 
@@ -113,7 +112,7 @@ public sealed class RocksFullDiskTests : IDisposable
         foreach (var batch in Enumerable.Range(0, Keys).Chunk(200))
         {
             await WriteAsync(store, batch, valueBytes: 1000);
-            await WaitUntilAsync(() => !store.Poll().IsFull && IsIdle());
+            await Polling.UntilAsync(() => !store.Poll().IsFull && IsIdle());
         }
         using var snapshot = store.CreateSnapshot();
 
@@ -121,7 +120,7 @@ public sealed class RocksFullDiskTests : IDisposable
         for (; !snapshot.IsDisposed; overwritten += 200)
         {
             await WriteAsync(store, Enumerable.Range(overwritten, 200), valueBytes: 1000);
-            await WaitUntilAsync(IsIdle);
+            await Polling.UntilAsync(IsIdle);
             Assert.False(store.Poll().IsFull && !snapshot.IsDisposed);
         }
 
@@ -143,12 +142,6 @@ public sealed class RocksFullDiskTests : IDisposable
             StoreFixture.Put(store, StoreFixture.KeyOf(key * 1_327_217_885), StoreFixture.Value(++_sequence, value));
         }
         await store.SyncAsync();
-    }
-
-    private static async Task WaitUntilAsync(Func<bool> condition)
-    {
-        for (var watch = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
-            Assert.True(watch.Elapsed < WaitTimeout, "The store did not reach the expected state within the timeout.");
     }
 
     private RocksRecordStore Open() =>

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net;
 using System.Security.Cryptography;
 using System.Text.RegularExpressions;
@@ -85,16 +84,10 @@ public sealed partial class OtlpTests : IDisposable
         });
     }
 
-    private async Task WaitUntilAsync(Func<bool> condition)
-    {
-        for (var clock = Stopwatch.StartNew(); !condition(); await Task.Delay(50))
-        {
-            Assert.True(
-                clock.Elapsed < TimeSpan.FromSeconds(30),
-                string.Join('\n', _received.Where(r => r.Path == "/v1/traces").SelectMany(r => OtlpSpan.Read(r.Body)))
-            );
-        }
-    }
+    private Task WaitUntilAsync(Func<bool> condition) =>
+        Polling.UntilAsync(condition, () =>
+            string.Join('\n', _received.Where(r => r.Path == "/v1/traces").SelectMany(r => OtlpSpan.Read(r.Body)))
+        );
 
     [GeneratedRegex("http://127.0.0.1:[0-9]+")]
     private static partial Regex WebAddress();

@@ -7,7 +7,6 @@ using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Watch;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Kv739;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -78,7 +77,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         Assert.Null(await embedded.TryLockAsync(lockName));
         var deletion = Firecloud.Protocol.Model.Operation.Delete();
         await embedded.RunAsync(new StoreKey(GetLockKey(lockName).Bytes) { AllowsLock = true }, deletion, Timeout, default);
-        await UdpSystem.Until(() => held.Lost.IsCancellationRequested, "the holder is notified", Timeout.TotalSeconds);
+        await Polling.UntilAsync(() => held.Lost.IsCancellationRequested, "the holder is notified", Timeout.TotalSeconds);
     }
 
     [Fact, Trait("Category", "Extended")]
@@ -130,7 +129,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await watch.UntilValueAsync("one cell is down");
         await using var keyWatch = new RecordedWatch(stranded.WatchKeyAsync(staying));
         await keyWatch.UntilValueAsync("one cell is down");
-        await UdpSystem.Until(() => stranded.Nodes.Membership.Cells!.Placement.Cell == 0, "the contacts belong to cell 0");
+        await Polling.UntilAsync(() => stranded.Nodes.Membership.Cells!.Placement.Cell == 0, "the contacts belong to cell 0");
 
         async Task AssertServedAsync(string value, string key)
         {
@@ -139,7 +138,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
             Assert.Equal(value, Assert.Single((await client.GetPageAsync(KeyRange.Prefix(key), limit: 1)).Entries).Value.Text);
             var counted = CountRequests(cluster);
             await client.GetAsync(key);
-            await UdpSystem.Until(() => CountRequests(cluster) > counted, "a node has received the client's report");
+            await Polling.UntilAsync(() => CountRequests(cluster) > counted, "a node has received the client's report");
         }
     }
 
@@ -165,7 +164,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
     // map.
     private static async Task UntilWatchIsSettledAsync(RecordedWatch watch, FirecloudClient client, string key)
     {
-        await UdpSystem.Until(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");
+        await Polling.UntilAsync(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");
         var expected = WatchedShards.GetFingerprints(client.Nodes.Map, new Key(key)).Keys.Single();
         var fingerprint = WatchedShards.GetFingerprint(client.Nodes.Map, expected, null);
         await watch.UntilAsync(
@@ -195,7 +194,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
 
     private static async Task AssertResumeAsync(FirecloudClient client, string staying, string moving)
     {
-        await UdpSystem.Until(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");
+        await Polling.UntilAsync(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");
         var caughtUp = await client.WatchAsync("k", OnlyChanges).FirstAsync().AsTask().WaitAsync(Timeout);
         await client.PutAsync(staying, "missed in cell 0");
         await client.PutAsync(moving, "missed in cell 1");
@@ -248,10 +247,10 @@ public sealed class CellClientTests(ITestOutputHelper output)
     private async Task AssertMasterIsSuspectedAsync(InProcessCluster cluster)
     {
         var (master, before) = (cluster.Node(4).Address, (await UdpTransport.GetStatisticsAsync(cluster.System(1)))!.Suspicions);
-        await UdpSystem.Until(IsMasterUsed, "the master is responsive");
+        await Polling.UntilAsync(IsMasterUsed, "the master is responsive");
         await cluster.PartitionAsync([1], [4]);
         var clock = Stopwatch.StartNew();
-        await UdpSystem.Until(() => !IsMasterUsed(), "the master is avoided");
+        await Polling.UntilAsync(() => !IsMasterUsed(), "the master is avoided");
         output.WriteLine($"The master of the other cell was avoided after {clock.ElapsedMilliseconds} ms.");
         Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(1)))!.Suspicions > before);
         await cluster.PartitionAsync([1], [4], heal: true);

@@ -214,12 +214,8 @@ public sealed class CellLossTests
 
     private static async Task<OperationResult> UntilAsync(Func<Task<OperationResult>> run, Predicate<OperationResult> condition)
     {
-        for (var start = DateTime.UtcNow; ; await Polling.DelayAsync(DateTime.UtcNow - start))
-        {
-            var result = await run();
-            if (condition(result))
-                return result;
-            Assert.True(DateTime.UtcNow - start < Timeout, result.Message);
-        }
+        OperationResult result = default;
+        await Polling.UntilAsync(async () => condition(result = await run()), () => $"{result.Message}");
+        return result;
     }
 }

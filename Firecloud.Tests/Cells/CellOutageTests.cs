@@ -30,7 +30,9 @@ public sealed class CellOutageTests
         await using var redis = await cluster.ConnectAsync(node);
         Assert.DoesNotContain(await RunPipelineAsync(redis), reply => reply[0] == '-');
         // A transaction across cells unlocks its keys after it has responded, and a lock that outlives the cell of its commit
-        // slot blocks its key. The gets wait for these locks. They also make the client discover cell 1.
+        // slot blocks its key.
+        await cluster.UntilSettledAsync(client);
+        // The gets make the client discover cell 1.
         await Task.WhenAll(Keys.Select(key => client.GetAsync(key)));
 
         using var stop = new CancellationTokenSource();

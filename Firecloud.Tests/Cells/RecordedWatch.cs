@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Cells;
@@ -42,7 +42,7 @@ internal sealed class RecordedWatch : IAsyncDisposable
     public Task UntilValueAsync(string value) => UntilAsync(() => Events.Any(e => e.Entry?.Text == value), $"the value {value}");
 
     public Task UntilAsync(Func<bool> condition, string description) =>
-        UdpSystem.Until(
+        Polling.UntilAsync(
             () =>
             {
                 Assert.False(_running.IsCompleted, $"The watch has ended: {_running.Exception}");

@@ -3,7 +3,6 @@ using Firecloud.Client;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -85,7 +84,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
             cluster.Wipe(node);
             cluster.StartNode(node, "firecloud.cluster-id = \"\"");
         }
-        await UdpSystem.Until(() => !client.Nodes.HasOtherCells, "the client has discarded the map", 30);
+        await Polling.UntilAsync(() => !client.Nodes.HasOtherCells, "the client has discarded the map", 30);
         await cluster.UntilAsync(0, status => status.Members.All(member => member.Voting));
         await WriteWithClientAsync();
 

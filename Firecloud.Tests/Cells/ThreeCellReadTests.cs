@@ -11,7 +11,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Watch;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
@@ -103,7 +102,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
             .SetSubscribers((from, messages, _) => Task.FromResult(messages.Select(_ => from == user ? 1 : 0).ToArray()));
 
         // A publisher does not wait for a member that is briefly suspected, so the count can be too low.
-        await UdpSystem.Until(IsReceived, "the subscriber's node has acknowledged a message");
+        await Polling.UntilAsync(IsReceived, "the subscriber's node has acknowledged a message");
 
         bool IsReceived()
         {
@@ -122,7 +121,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         var (key, time) = (FindKey('b', cell: 0), new FakeTimeProvider());
         await using var client = await fixture.ConnectAsync(TestSecrets.Members);
         client.Time = time;
-        await UdpSystem.Until(() => client.Nodes.HasOtherCells, "the client has the map");
+        await Polling.UntilAsync(() => client.Nodes.HasOtherCells, "the client has the map");
         var request = new WatchRequest(Make.Bytes(key), 0, 0, null) { IsExactKey = true };
         var coverage = new WatchCoverage(new Key(key), client.Nodes.Map, []);
         using var cell = new CellWatch(client.Operations, 0, request, new WatchOptions(), default);

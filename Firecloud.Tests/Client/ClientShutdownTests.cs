@@ -2,7 +2,6 @@ using System.Net;
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
@@ -38,13 +37,13 @@ public sealed class ClientShutdownTests
             .ResolveOne(Timeout);
         var mayTerminate = new TaskCompletionSource<Akka.Done>();
         CoordinatedShutdown.Get(system).AddTask(CoordinatedShutdown.PhaseBeforeServiceUnbind, "block", () => mayTerminate.Task);
-        await UdpSystem.Until(() => !FrameFastPath.For(system).HasBacklog, "Akka has sent all frames");
+        await Polling.UntilAsync(() => !FrameFastPath.For(system).HasBacklog, "Akka has sent all frames");
 
         await client.DisposeAsync();
 
         Assert.False(system.WhenTerminated.IsCompleted);
         await writer.WatchAsync().WaitAsync(Timeout);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => UdpTransport.FindPeer(cluster.System(0), system.Provider.DefaultAddress) is null,
             "the node has ended the session"
         );
@@ -60,7 +59,7 @@ public sealed class ClientShutdownTests
         var system = ClientSystem.Create(IPAddress.Loopback, ClientSystem.BuildConfig(new()), null);
         var (fastPath, node) = (FrameFastPath.For(system), ((ExtendedActorSystem)cluster.System(0)).Provider.DefaultAddress);
         system.ActorSelection(new RootActorPath(node) / "user" / "missing").Tell(new Frame(new byte[1]));
-        await UdpSystem.Until(() => fastPath.FindHandle(node) is not null, "the association is open");
+        await Polling.UntilAsync(() => fastPath.FindHandle(node) is not null, "the association is open");
         fastPath.FindHandle(node)!.Backlog.Send(ActorRefs.Nobody, new Frame(new byte[1]), null);
 
         Assert.False(await UdpTransport.Manage(system, new ShutDownEarly()));

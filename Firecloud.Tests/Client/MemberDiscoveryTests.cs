@@ -1,6 +1,5 @@
 // Tests that scans, watches and exports can use discovered members in addition to the seed nodes. Also tests that the client
 // reports stalled watches.
-using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
@@ -34,7 +33,7 @@ public sealed class MemberDiscoveryTests
         Assert.Equal(1, await FirecloudLines.ExportAsync(client, lines));
         Assert.Equal("config:a", Assert.Single(await keys).Text);
         Assert.Equal("2", (await watched).Entry!.Text);
-        await WaitUntilAsync(() => Task.FromResult(configuration["a"] == "2"));
+        await Polling.UntilAsync(() => Task.FromResult(configuration["a"] == "2"));
     }
 
     [Fact]
@@ -46,7 +45,7 @@ public sealed class MemberDiscoveryTests
         cluster.StartSpare(3, slot: 3);
         await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.Add, "", cluster.GetEndpoint(3), 1));
         foreach (var each in new[] { client, local })
-            await WaitUntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.GetEndpoint(3))));
+            await Polling.UntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.GetEndpoint(3))));
     }
 
     [Fact, Trait("Category", "Extended")]
@@ -73,7 +72,7 @@ public sealed class MemberDiscoveryTests
         var (status, description) = await CheckHealthAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
         Assert.Contains("has 512 distinct watched keys and prefixes", description, StringComparison.Ordinal);
-        await WaitUntilAsync(async () =>
+        await Polling.UntilAsync(async () =>
             (await CheckHealthAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
         );
         await cancellation.CancelAsync();
@@ -110,11 +109,5 @@ public sealed class MemberDiscoveryTests
     {
         var report = await services.GetRequiredService<HealthCheckService>().CheckHealthAsync();
         return (report.Status, report.Entries["firecloud"].Description!);
-    }
-
-    internal static async Task WaitUntilAsync(Func<Task<bool>> condition)
-    {
-        for (var stopwatch = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
-            Assert.True(stopwatch.Elapsed < Timeout, "The condition was not met in time.");
     }
 }

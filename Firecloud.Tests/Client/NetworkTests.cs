@@ -48,7 +48,7 @@ public sealed class NetworkTests
             c = Forward(cluster, 2);
         string[] seeds = [a.Endpoint, b.Endpoint, c.Endpoint];
         await using var client = await FirecloudClient.ConnectAsync(seeds, Options with { Secret = TestSecrets.Old });
-        await UdpSystem.Until(() => client.Nodes.Contacts.Count == 3, "the client has discovered all three nodes");
+        await Polling.UntilAsync(() => client.Nodes.Contacts.Count == 3, "the client has discovered all three nodes");
         await AssertFeaturesWorkAsync(client, "before/");
         await AssertSurveyIsHealthyAsync(client, seeds, cluster);
 
@@ -232,7 +232,7 @@ public sealed class NetworkTests
         await AssertNotSentAsync(() => client.Nodes.ExecuteCommandAsync(member, AdminCommand.Bootstrap, shortTimeout));
 
         await cluster.CrashAsync(0);
-        await UdpSystem.Until(() => client.Nodes.Membership.Unreachable.Count == 0, "no member is reachable");
+        await Polling.UntilAsync(() => client.Nodes.Membership.Unreachable.Count == 0, "no member is reachable");
         await AssertNotSentAsync(() => client.StatusAsync(member, shortTimeout));
 
         static async Task AssertNotSentAsync(Func<Task> call)
@@ -260,14 +260,14 @@ public sealed class NetworkTests
             first = UdpSystem.Start(),
             second = UdpSystem.Start();
         using var service = new UdpForwarder(GetName(first));
-        await UdpSystem.Until(() => Discover(client, service) == GetName(first), "the first peer is discovered");
+        await Polling.UntilAsync(() => Discover(client, service) == GetName(first), "the first peer is discovered");
         service.Redirect(GetName(second));
         if (isRediscovered)
         {
-            await UdpSystem.Until(() => Discover(client, service) == GetName(second), "the second peer is discovered");
+            await Polling.UntilAsync(() => Discover(client, service) == GetName(second), "the second peer is discovered");
             // This command addresses the endpoint that the transport currently uses for the peer.
             await client.SetFault(first, LinkFault.Partition);
-            await UdpSystem.Until(() => Discover(client, service) is not null, "the service address still responds");
+            await Polling.UntilAsync(() => Discover(client, service) is not null, "the service address still responds");
             await client.SetFault(first, null);
         }
         await client.AskUntilResponse(first);
@@ -285,7 +285,11 @@ public sealed class NetworkTests
         await probed.Crash();
         await using var seed = UdpSystem.Start(port);
         using var forwarder = new UdpForwarder(GetName(seed));
-        await UdpSystem.Until(() => Discover(client, forwarder) == GetName(seed), "the seed is discovered", timeoutSeconds: 30);
+        await Polling.UntilAsync(
+            () => Discover(client, forwarder) == GetName(seed),
+            "the seed is discovered",
+            timeoutSeconds: 30
+        );
         await client.AskUntilResponse(seed);
     }
 
@@ -297,11 +301,14 @@ public sealed class NetworkTests
         var name = $"127.0.0.1:{first.Address.Port}";
         using UdpForwarder a = new(name),
             b = new(name);
-        await UdpSystem.Until(() => Discover(client, a) == name, "the first process is discovered");
+        await Polling.UntilAsync(() => Discover(client, a) == name, "the first process is discovered");
         await first.Crash();
         await using var second = UdpSystem.Start(first.Address.Port!.Value);
-        await UdpSystem.Until(() => Discover(client, b) is null && client.Statistics().Result.MessagesRefused > 0, "a rejection");
-        await UdpSystem.Until(() => Discover(client, a) == name, "the restarted process is accepted at the original endpoint");
+        await Polling.UntilAsync(
+            () => Discover(client, b) is null && client.Statistics().Result.MessagesRefused > 0,
+            "a rejection"
+        );
+        await Polling.UntilAsync(() => Discover(client, a) == name, "the restarted process is accepted at the original endpoint");
     }
 
     [Theory]

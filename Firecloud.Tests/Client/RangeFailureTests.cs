@@ -24,7 +24,7 @@ public sealed class RangeFailureTests
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"{cluster.GetEndpoint(0)},quorumGrace=10ms");
         await client.WithTimeout(TimeSpan.FromSeconds(20)).PutAsync("k", "v");
-        await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(client.Nodes.Membership.Unreachable.Count == 0));
+        await Polling.UntilAsync(() => Task.FromResult(client.Nodes.Membership.Unreachable.Count == 0));
         Assert.Equal(1, await client.CountAsync(KeyRange.All));
 
         await cluster.CrashAsync(cluster.RunningNodes.Single(n => cluster.GetEndpoint(n) == client.Nodes.Contacts[0]));
@@ -41,7 +41,7 @@ public sealed class RangeFailureTests
     {
         await using var client = FirecloudClient.Create("127.0.0.1:1,operationTimeout=50ms,connectTimeout=10ms");
         Assert.Equal(RefusalReason.TimedOut, await GetReasonAsync(client));
-        await MemberDiscoveryTests.WaitUntilAsync(async () => await GetReasonAsync(client) == RefusalReason.Unavailable);
+        await Polling.UntilAsync(async () => await GetReasonAsync(client) == RefusalReason.Unavailable);
     }
 
     [Fact]
@@ -147,7 +147,7 @@ public sealed class RangeFailureTests
         public async Task<IActorRef> NextPendingAsync()
         {
             IActorRef? sender = null;
-            await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(_pendingRequests.TryDequeue(out sender)));
+            await Polling.UntilAsync(() => Task.FromResult(_pendingRequests.TryDequeue(out sender)));
             return sender!;
         }
 

@@ -1,8 +1,6 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Logging;
-using Xunit;
 
 namespace Firecloud.Tests.Client;
 
@@ -17,15 +15,11 @@ internal sealed class RecordingLog : ILoggerFactory, ILogger
     public ConcurrentBag<string> Categories { get; } = [];
 
     /// <summary>Waits until a message that has the given level and contains the given text has been logged.</summary>
-    public async Task WaitForAsync(LogLevel level, string text)
-    {
-        var stopwatch = Stopwatch.StartNew();
-        while (!Messages.Any(m => m.Level == level && m.Text.Contains(text, StringComparison.Ordinal)))
-        {
-            Assert.True(stopwatch.Elapsed.TotalSeconds < 20, $"'{text}' is not in the log: {string.Join('\n', Messages)}");
-            await Polling.DelayAsync(stopwatch.Elapsed);
-        }
-    }
+    public Task WaitForAsync(LogLevel level, string text) =>
+        Polling.UntilAsync(
+            () => Messages.Any(m => m.Level == level && m.Text.Contains(text, StringComparison.Ordinal)),
+            () => $"'{text}' is not in the log: {string.Join('\n', Messages)}"
+        );
 
     public ILogger CreateLogger(string categoryName)
     {

@@ -117,7 +117,7 @@ public sealed class WatchTests
                 continue;
             cluster.StartNode(0);
             // The restarted node has lost its state. It must finish recovering before the test can crash the next node.
-            await cluster.UntilAsync(0, s => s.State == "voting" && s.Members.All(m => m is { Reachable: true, Voting: true }));
+            await cluster.UntilAsync(0, s => s.State == "voting" && Settling.AllVote(s));
         }
         foreach (var watcher in watchers)
             await watcher.WaitForValuesAsync(written);

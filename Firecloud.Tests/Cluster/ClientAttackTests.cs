@@ -52,7 +52,7 @@ public sealed class ClientAttackTests
         ];
         foreach (var name in forgedSenders)
             target.Tell(request, ((ExtendedActorSystem)attacker.System).Provider.ResolveActorRef(name));
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => UdpTransport.GetStatisticsAsync(cluster.System(0)).Result!.MessagesRefused >= refused + forgedSenders.Length,
             "the node rejects the forged messages"
         );
@@ -94,7 +94,7 @@ public sealed class ClientAttackTests
                 attacker.System.ActorSelection(target.Path).Tell(new MaliciousMessage());
             else
                 target.Tell(new MaliciousMessage());
-            await UdpSystem.Until(
+            await Polling.UntilAsync(
                 () => UdpTransport.GetStatisticsAsync(cluster.System(0)).Result!.MessagesRefused > refused,
                 "the node rejects the message"
             );

@@ -141,9 +141,7 @@ public class CorruptionTests(ITestOutputHelper output)
     }
 
     private static Task WaitUntilVotingAsync(InProcessCluster cluster) =>
-        cluster.UntilAsync(Node, s =>
-            s.State == "voting" && s.Counters["keys"] >= Keys && s.Members.All(m => m is { Reachable: true, Voting: true })
-        );
+        cluster.UntilAsync(Node, s => s.State == "voting" && s.Counters["keys"] >= Keys && Settling.AllVote(s));
 
     private static async Task FillAsync(InProcessCluster cluster)
     {

@@ -1,8 +1,6 @@
 using Akka.Actor;
 using Firecloud.Client;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
-using Firecloud.Tests.Transport;
 using Firecloud.Tests.Transport.Sealing;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -61,11 +59,12 @@ public sealed class MixedVersionTests
             {
                 var peers = cluster.RunningNodes.Where(peer => peer != node);
                 await cluster.UntilAsync(node, s =>
-                    AllVote(s) && peers.All(p => Negotiated(cluster, node, p) == Math.Min(maxVersions[node], maxVersions[p]))
+                    Settling.AllVote(s)
+                    && peers.All(p => Negotiated(cluster, node, p) == Math.Min(maxVersions[node], maxVersions[p]))
                 );
             }
             var target = load.Operations + 100;
-            await UdpSystem.Until(() => load.Operations >= target, "100 more operations", 60);
+            await Polling.UntilAsync(() => load.Operations >= target, "100 more operations", 60);
         }
     }
 
@@ -102,7 +101,7 @@ public sealed class MixedVersionTests
         // Restart the rejected node with a version range that overlaps the cluster's range. The node can then join.
         await cluster.CrashAsync(Rejected);
         cluster.StartNode(Rejected, Advertise(6, 8));
-        await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 6);
+        await cluster.UntilAsync(Rejected, s => Settling.AllVote(s) && Negotiated(cluster, Rejected, 0) == 6);
         await AssertValueAsync(cluster, Rejected, "value 2");
     }
 
@@ -113,7 +112,7 @@ public sealed class MixedVersionTests
         var options = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(1) };
 
         // On a busy machine, the node may not respond within the timeout.
-        await UdpSystem.Until(() => ConnectAsync().Result.Contains("versions 5 to 6", StringComparison.Ordinal), "the error");
+        await Polling.UntilAsync(() => ConnectAsync().Result.Contains("versions 5 to 6", StringComparison.Ordinal), "the error");
 
         async Task<string> ConnectAsync() =>
             (
@@ -125,13 +124,11 @@ public sealed class MixedVersionTests
 
     private static string Advertise(int min, int max) => $"\n{VersionRange.TestOverridePath} = [{min}, {max}]\n";
 
-    private static bool AllVote(NodeStatus status) => status.Members.All(m => m is { Reachable: true, Voting: true });
-
     private static byte? Negotiated(InProcessCluster cluster, int node, int peer) =>
         UdpTransport.FindPeer(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.GetEndpoint(peer)}"))?.Version;
 
     private static Task AwaitLogAsync(CapturedLog log, string text) =>
-        UdpSystem.Until(() => log.Lines.Any(line => line.Contains(text, StringComparison.Ordinal)), text, 60);
+        Polling.UntilAsync(() => log.Lines.Any(line => line.Contains(text, StringComparison.Ordinal)), text, 60);
 
     private static async Task AssertValueAsync(InProcessCluster cluster, int node, string expected) =>
         Assert.Equal(System.Text.Encoding.UTF8.GetBytes(expected), (await cluster.GetAsync(node, "key", 60_000)).Value);

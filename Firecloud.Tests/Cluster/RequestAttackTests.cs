@@ -206,7 +206,7 @@ public sealed class RequestAttackTests
         }
         var counters = cluster.Node(0).Counters;
         var before = counters.ReplicaResponsesReceived;
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => counters.ReplicaResponsesReceived > before + 100,
             "the node executes the attacker's requests"
         );

@@ -10,7 +10,6 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Kv739;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -216,13 +215,13 @@ public sealed class RequestCountTests
 
         public async Task AssertTotalAsync(string step)
         {
-            await UdpSystem.Until(() => _nodes.Sum(node => node.ClientRequests) >= Total, $"the requests are counted: {step}");
+            await Polling.UntilAsync(() => _nodes.Sum(node => node.ClientRequests) >= Total, $"the requests are counted: {step}");
             Assert.Equal((step, Total), (step, _nodes.Sum(node => node.ClientRequests)));
         }
 
         public async Task AssertStatusAsync()
         {
-            await UdpSystem.Until(() => Operations.Sum(o => o.Done + o.Refused + o.Unknown) >= Total, "the status is updated");
+            await Polling.UntilAsync(() => Operations.Sum(o => o.Done + o.Refused + o.Unknown) >= Total, "the status is updated");
             Assert.Equal(Total, Operations.Sum(o => o.Done + o.Refused + o.Unknown));
             foreach (var ((kind, result), count) in _counts)
             {

@@ -43,7 +43,7 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
             await load.BurstAsync(operations: 100, halfway: () => cluster.CrashAsync(node));
             cluster.StartNode(node, settings);
             foreach (var liveNode in cluster.RunningNodes)
-                await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                await cluster.UntilAsync(liveNode, Settling.AllVote);
         }
     }
 

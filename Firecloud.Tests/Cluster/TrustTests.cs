@@ -163,7 +163,7 @@ public sealed class TrustTests
         // The transport delivers a client's frames only to the "clients" actor. That actor counts the attacker's frames as
         // invalid.
         var frames = AttackMessages(accept).Count(m => m is Frame);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => cluster.Node(1).Counters.BadFrames >= badFramesBefore + frames,
             "the member-only frames reach the client router"
         );
@@ -195,7 +195,7 @@ public sealed class TrustTests
         var badFramesBefore = cluster.Node(1).Counters.BadFrames;
         // The attack may have reset the connection, so resend the frame until the actor receives it. This wait times out if the
         // attack stopped the actor.
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => SendInvalidFrame(clients) && cluster.Node(1).Counters.BadFrames > badFramesBefore,
             "the client router receives a frame after the attack",
             30
@@ -232,7 +232,7 @@ public sealed class TrustTests
             Assert.False((await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(5))).Members[3].Reachable);
         await impostor.Crash();
         cluster.StartNode(3);
-        await cluster.UntilAsync(0, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        await cluster.UntilAsync(0, Settling.AllVote);
     }
 
     [Fact]
@@ -240,7 +240,7 @@ public sealed class TrustTests
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PartitionAsync([0], [1]);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => UdpTransport.GetStatisticsAsync(cluster.System(1)).Result!.ArrivedByRelay > 20,
             "datagrams arrive through a relay"
         );

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Cluster.Hosting;
@@ -172,14 +171,8 @@ public sealed class DiscoveryTests : IAsyncLifetime
 
     private Task UntilAsync(Func<bool> condition) => UntilAsync(() => Task.FromResult(condition()));
 
-    private async Task UntilAsync(Func<Task<bool>> condition)
-    {
-        for (var clock = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
-        {
-            if (clock.Elapsed > Deadline)
-                Assert.Fail($"The condition was not met within {Deadline}.\n{string.Join('\n', _log.TakeLast(20))}");
-        }
-    }
+    private Task UntilAsync(Func<Task<bool>> condition) =>
+        Polling.UntilAsync(condition, () => string.Join('\n', _log.TakeLast(20)));
 
     private Registrar Register(string node, int port, TimeSpan lease) =>
         new(_store.Client, "shop", new Registration(node, "127.0.0.1", port, lease));

@@ -96,14 +96,14 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
         var (first, second) = (await StartNodeAsync(0, 2), await StartNodeAsync(1, 2));
         var (reachable, unreachable) = (new TaskCompletionSource(), new TaskCompletionSource());
         first.GetFirecloudNode().Subscribe(first.ActorOf(a => a.Receive<MemberReachable>((_, _) => reachable.TrySetResult())));
-        await WaitUntilAsync(() => reachable.Task.IsCompleted);
+        await Polling.UntilAsync(() => reachable.Task.IsCompleted);
         first.EventStream.Subscribe(
             first.ActorOf(actor => actor.ReceiveAny((_, _) => unreachable.TrySetResult())),
             typeof(MemberUnreachable)
         );
         await second.GetFirecloudNode().System.Terminate();
         await _hosts[second].WaitForShutdownAsync().WaitAsync(Limit);
-        await WaitUntilAsync(() => unreachable.Task.IsCompleted);
+        await Polling.UntilAsync(() => unreachable.Task.IsCompleted);
     }
 
     [Fact]
@@ -149,15 +149,13 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
         return system.WhenTerminated;
     }
 
-    private static Task WaitUntilAsync(Func<bool> condition) => LeaseTests.WaitUntilAsync(() => Task.FromResult(condition()));
-
     private static Task WaitForVotersAsync(ActorSystem system, int count) =>
-        LeaseTests.WaitUntilAsync(async () =>
+        Polling.UntilAsync(async () =>
             (await system.GetFirecloudNode().StatusAsync(Limit)).Members.Count(m => m.Reachable && m.Voting) == count
         );
 
     private Task WaitForDelayWarningAsync() =>
-        WaitUntilAsync(() => _nodeLog.Any(line => line.Contains("max-downed-delay", StringComparison.Ordinal)));
+        Polling.UntilAsync(() => _nodeLog.Any(line => line.Contains("max-downed-delay", StringComparison.Ordinal)));
 
     private string GetSettings(int node, int count) =>
         $"""

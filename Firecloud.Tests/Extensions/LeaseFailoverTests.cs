@@ -82,8 +82,8 @@ public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetim
             clusters.Add(Akka.Cluster.Cluster.Get(system));
         }
         clusters.ForEach(cluster => cluster.Join(clusters[0].SelfAddress));
-        await LeaseTests.WaitUntilAsync(() =>
-            Task.FromResult(clusters.All(cluster => cluster.State.Members.Count(m => m.Status == MemberStatus.Up) == 3))
+        await Polling.UntilAsync(() =>
+            clusters.All(cluster => cluster.State.Members.Count(m => m.Status == MemberStatus.Up) == 3)
         );
         var holder = await starts.Reader.ReadAsync().AsTask().WaitAsync(Limit);
 

@@ -13,6 +13,7 @@ using Akka.Remote.Transport;
 using Firecloud.Client;
 using Firecloud.Hosting;
 using Firecloud.Tests.Client;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Xunit;
@@ -134,9 +135,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         foreach (var host in (IHost[])[first, second])
         {
             var singleton = host.Services.GetRequiredService<IRequiredActor<Counter>>().ActorRef;
-            await WaitUntilAsync(async () => await singleton.Ask<string>("who", TimeSpan.FromSeconds(1)) is { Length: > 0 });
+            await Polling.UntilAsync(async () => await TryAskAsync(singleton, "who") is { Length: > 0 });
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
-            await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
+            await Polling.UntilAsync(async () => await TryAskAsync(region, "entity 1") == "entity 1");
         }
         // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that is named after their lease.
         Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("akka/lease/app-singleton-akka://app/user/counter")));
@@ -208,9 +209,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var clusters = systems.Select(s => Akka.Cluster.Cluster.Get(s)).ToList();
         foreach (var cluster in clusters)
             await cluster.JoinAsync(clusters[0].SelfAddress);
-        await WaitUntilAsync(() =>
-            Task.FromResult(clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4))
-        );
+        await Polling.UntilAsync(() => clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4));
 
         var linkFailures =
             from one in Enumerable.Range(0, 4)
@@ -221,7 +220,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             );
         await Task.WhenAll(linkFailures);
         bool[] GetTerminationStates() => [.. systems.Select(s => s.WhenTerminated.IsCompleted)];
-        await WaitUntilAsync(() => Task.FromResult(GetTerminationStates().Count(e => e) == 2));
+        await Polling.UntilAsync(() => GetTerminationStates().Count(e => e) == 2);
         await Task.Delay(TimeSpan.FromSeconds(3));
         Assert.True(
             GetTerminationStates() is [true, true, false, false] or [false, false, true, true],
@@ -231,21 +230,15 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             host.Dispose();
     }
 
-    internal static async Task WaitUntilAsync(Func<Task<bool>> condition)
+    private static async Task<string?> TryAskAsync(IActorRef actor, string message)
     {
-        var stopwatch = System.Diagnostics.Stopwatch.StartNew();
-        for (; ; await Task.Delay(20))
+        try
         {
-            try
-            {
-                if (await condition())
-                    return;
-            }
-            catch (AskTimeoutException)
-            {
-                // The actor has not started yet, so the loop retries.
-            }
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(60), "The condition was not met within 60 seconds.");
+            return await actor.Ask<string>(message, TimeSpan.FromSeconds(1));
+        }
+        catch (AskTimeoutException)
+        {
+            return null; // The actor has not started yet.
         }
     }
 

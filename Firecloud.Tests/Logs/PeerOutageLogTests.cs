@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Akka.Event;
-using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Logs;
 using Xunit;
@@ -31,7 +30,7 @@ public sealed class PeerOutageLogTests
         {
             var log = Assert.IsType<RecordingLog>(cluster.System(node).Settings.StdoutLogger);
             var attempts = log.CountFailedAttempts(peer);
-            await UdpSystem.Until(() => log.CountFailedAttempts(peer) > attempts, "another connection attempt has failed");
+            await Polling.UntilAsync(() => log.CountFailedAttempts(peer) > attempts, "another connection attempt has failed");
             var lines = log.GetLinesSinceReachable(peer);
             Assert.Single(lines, line => line.StartsWith("F106", StringComparison.Ordinal));
             Assert.All(lines, line => Assert.Matches(@"^F\d{3} ", line));

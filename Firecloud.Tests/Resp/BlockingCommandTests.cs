@@ -6,7 +6,6 @@ using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
-using static Firecloud.Tests.Resp.RespFairnessTests;
 using static Firecloud.Tests.Resp.ScriptServerFixture;
 
 namespace Firecloud.Tests.Resp;
@@ -218,7 +217,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await cluster.PartitionAsync([1], [0, 2]);
         await cluster.UntilAsync(1, status => !status.Serving);
         var response = client.ExecuteAsync("BZPOPMIN", "queue", "0.001");
-        await UntilAsync(() => cluster.Resp(1).Clients.Any(c => c.Session.LastCommand == "bzpopmin"));
+        await Polling.UntilAsync(() => cluster.Resp(1).Clients.Any(c => c.Session.LastCommand == "bzpopmin"));
         Assert.Matches("^-LOADING", await other.ExecuteAsync("ZPOPMIN", "queue"));
         await cluster.PartitionAsync([1], [0, 2], heal: true);
         Assert.Equal("""["queue", "a", "1"]""", await response);
@@ -235,14 +234,18 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await using (var worker = await cluster.ConnectAsync(1))
         {
             await worker.SendAsync(Encoding.ASCII.GetBytes($"{pop} queue 0\r\n"));
-            await UntilAsync(() => cluster.Resp(1).Clients.Any(client => client.Session.LastCommand is "brpop" or "bzpopmin"));
+            await Polling.UntilAsync(() =>
+                cluster.Resp(1).Clients.Any(client => client.Session.LastCommand is "brpop" or "bzpopmin")
+            );
             await cluster.UntilAsync(1, status => status.Counters["requestsPending"] > 0);
         }
         // A command that has only read so far ends with its connection.
-        await UntilAsync(() => cluster.Resp(1).ClientCount == 1 || cluster.Resp(1).Clients.Any(client => client.HasInputEnded));
+        await Polling.UntilAsync(() =>
+            cluster.Resp(1).ClientCount == 1 || cluster.Resp(1).Clients.Any(client => client.HasInputEnded)
+        );
 
         await cluster.PartitionAsync([1], [0, 2], heal: true);
-        await UntilAsync(() => cluster.Resp(1).ClientCount == 1);
+        await Polling.UntilAsync(() => cluster.Resp(1).ClientCount == 1);
         Assert.Equal(":1", await observer.ExecuteAsync(count, "queue"));
     }
 
@@ -261,7 +264,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
 
     private Task<string> ProduceAsync(string command) => _producer.ExecuteAsync(Bind(command).Split(' '));
 
-    private Task UntilBlockedAsync(int count) => UntilAsync(() => _server.Counters.BlockedClients == count);
+    private Task UntilBlockedAsync(int count) => Polling.UntilAsync(() => _server.Counters.BlockedClients == count);
 
     private async Task<string?> ReadWhileTickingAsync(RespTestClient client)
     {

@@ -121,13 +121,13 @@ public sealed class CollectionRoutingTests
         var clients = Task.WhenAll(Enumerable.Range(0, 24).Select(i => RunClientAsync(1 + (i % 2), i < 16 ? "flat" : "tree")));
         foreach (var hot in new[] { cluster.Resp(1).HotCollections, cluster.Resp(2).HotCollections })
         {
-            await RespMemoryTests.WaitUntilAsync(() => hot.Contains(flat), "the key is hot");
+            await Polling.UntilAsync(() => hot.Contains(flat), "the key is hot");
             // Begin edits that never end, so that the key counts as contended regardless of how the clients are scheduled.
             for (var i = 0; i < 4; i++)
                 hot.BeginEdit(flat);
         }
         Volatile.Write(ref isHot, true);
-        await RespMemoryTests.WaitUntilAsync(() => Volatile.Read(ref groupedClients) == 24, "no direct edit is in flight");
+        await Polling.UntilAsync(() => Volatile.Read(ref groupedClients) == 24, "no direct edit is in flight");
 
         await cluster.CrashAsync(0);
         Volatile.Write(ref hasCrashed, true);

@@ -8,7 +8,6 @@ using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Dispatching;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
-using static Firecloud.Tests.Resp.RespFairnessTests;
 
 namespace Firecloud.Tests.Resp;
 
@@ -47,7 +46,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
     public async Task Connection_stops_reading_at_the_read_ahead_limit_and_then_delivers_all_input_in_order()
     {
         var sending = _client.SendAsync(_large);
-        await UntilAsync(() => CountBufferedBytes() >= ReadAheadBytes && _connection.Socket.Available > 0);
+        await Polling.UntilAsync(() => CountBufferedBytes() >= ReadAheadBytes && _connection.Socket.Available > 0);
         for (var i = 0; i < 10; i++)
             await RunOnLoopAsync(() => { });
         Assert.InRange(CountBufferedBytes(), ReadAheadBytes, 2 * ReadAheadBytes);
@@ -63,7 +62,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
         var stream = new NetworkStream(_client);
         await stream.WriteAsync("last"u8.ToArray());
         _client.Shutdown(SocketShutdown.Send);
-        await UntilAsync(() => _connection.ConnectionClosed.IsCancellationRequested);
+        await Polling.UntilAsync(() => _connection.ConnectionClosed.IsCancellationRequested);
         Assert.Equal("last"u8.ToArray(), await ReadToEndAsync(_connection.Input.AsStream()));
         Assert.True(_connection.Socket.Connected);
         var flush = StartBlockedFlush();
@@ -127,7 +126,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
         Assert.True(thread!.Join(MaxWait));
         await _connection.DisposeAsync();
         Assert.Empty(await ReadToEndAsync(new NetworkStream(_client)));
-        await UntilAsync(() => _connection.Socket.SafeHandle.IsClosed);
+        await Polling.UntilAsync(() => _connection.Socket.SafeHandle.IsClosed);
     }
 
     [LinuxFact]
@@ -151,7 +150,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
             Assert.Equal("+OK", await reader.ReadLineAsync().WaitAsync(MaxWait));
             Assert.False(transport.WroteLastOnLoop);
         }
-        await UntilAsync(() => server.Clients.Single().IsWaiting);
+        await Polling.UntilAsync(() => server.Clients.Single().IsWaiting);
         _client.Close(timeout: 0);
         Assert.False(await endedOnLoop.WaitAsync(MaxWait));
     }

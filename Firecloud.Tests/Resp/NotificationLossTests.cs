@@ -32,7 +32,7 @@ public sealed class NotificationLossTests
             await cluster.PartitionAsync([1], [0, 2], heal: true);
             Assert.Matches("^(closed|.*:short\", \"set\"])$", await ObserveAsync(subscriber.ReadAsync()));
         }
-        await cluster.UntilAsync(1, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        await cluster.UntilAsync(1, Settling.AllVote);
         await using RespTestClient keyspace = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:k"),
             keyevent = await OpenAsync(cluster, 3, "SUBSCRIBE", "__keyevent@0__:set"),
             pattern = await OpenAsync(cluster, 2, "PSUBSCRIBE", "__keyspace@0__:k*"),

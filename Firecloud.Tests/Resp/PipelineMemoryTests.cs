@@ -74,7 +74,7 @@ public sealed class PipelineMemoryTests
         var pipeline = new RespPipeline(connection, commands, 0);
         var first = await Task.Run(() => EvaluateAsync(commands[0]));
         await EvaluateAsync(commands[1]);
-        await RespMemoryTests.WaitUntilAsync(IsCollected, "the first workspace is collected");
+        await Polling.UntilAsync(IsCollected, "the first workspace is collected");
         Assert.Equal(2, pipeline.Commands.Count);
 
         StoreCommand Plan()

@@ -84,7 +84,7 @@ public sealed class ProgramOrderTests(ITestOutputHelper output)
             {
                 await fault(cluster, load, victim, pipelines);
                 foreach (var node in Nodes)
-                    await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                    await cluster.UntilAsync(node, Settling.AllVote);
             }
         });
 

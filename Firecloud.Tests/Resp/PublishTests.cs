@@ -258,7 +258,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         var badFrames = Cluster.Node(0).Counters.BadFrames;
         outsider.Send(actor, new Frame(new Codec(3, 1).Encode(new PublishBatch(1, new("app", 1, 1), 0, []))));
         outsider.Send(actor, new Frame(new byte[1]));
-        await UdpSystem.Until(() => Cluster.Node(0).Counters.BadFrames > badFrames, "the actor has handled both frames");
+        await Polling.UntilAsync(() => Cluster.Node(0).Counters.BadFrames > badFrames, "the actor has handled both frames");
         // If this marker is the first message in the inbox, the node has not responded. A response would reveal the node's boot
         // ID, which an outsider needs to inject messages.
         outsider.Receiver.Tell("nothing else");

@@ -120,15 +120,15 @@ public sealed class RespFairnessTests
         {
             await reset.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
             await halfClosed.SendAsync("LCS a b\r\nSET k v\r\n"u8.ToArray());
-            await UntilAsync(() => server.Work.Count == 2);
+            await Polling.UntilAsync(() => server.Work.Count == 2);
             reset.Socket.Close(timeout: 0);
             halfClosed.Socket.Shutdown(SocketShutdown.Send);
-            await UntilAsync(() => connections.Any(c => c.Account.Flow.IsClosed));
-            await UntilAsync(() => connections.Any(c => c.Account.ReadsStopped.IsCancellationRequested));
+            await Polling.UntilAsync(() => connections.Any(c => c.Account.Flow.IsClosed));
+            await Polling.UntilAsync(() => connections.Any(c => c.Account.ReadsStopped.IsCancellationRequested));
         }
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("+OK", await halfClosed.ReadAsync());
-        await UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+        await Polling.UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
     }
 
     [Fact]
@@ -143,7 +143,7 @@ public sealed class RespFairnessTests
         {
             await client.SendAsync("LCS a b\r\nEVAL_RO return 0\r\nEVAL return 0\r\n"u8.ToArray());
             client.Socket.Shutdown(SocketShutdown.Send);
-            await UntilAsync(() => connection.Account.ReadsStopped.IsCancellationRequested);
+            await Polling.UntilAsync(() => connection.Account.ReadsStopped.IsCancellationRequested);
         }
         await client.ReadAsync();
         Assert.Contains("The script was stopped", await client.ReadAsync(), StringComparison.Ordinal);
@@ -193,12 +193,6 @@ public sealed class RespFairnessTests
             });
         await started.Task.WaitAsync(MaxWait);
         return occupation;
-    }
-
-    internal static async Task UntilAsync(Func<bool> condition)
-    {
-        for (var deadline = DateTime.UtcNow + MaxWait; !condition(); await Task.Delay(10))
-            Assert.True(DateTime.UtcNow < deadline, "The condition was not met in time.");
     }
 
     private sealed class Occupation : IDisposable

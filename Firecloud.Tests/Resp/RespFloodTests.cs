@@ -32,7 +32,7 @@ public sealed class RespFloodTests
             sending = client.SendAsync(
                 Encoding.ASCII.GetBytes(string.Concat(Enumerable.Repeat(commands, count)) + "DEL end\r\n")
             );
-            await UntilAsync(() => work.Count == 1);
+            await Polling.UntilAsync(() => work.Count == 1);
         }
         await sending;
         var response = await client.ReadAsync();
@@ -68,7 +68,7 @@ public sealed class RespFloodTests
         using (await OccupyAsync(server.Work))
         {
             server.Clients.Single().Notifications.OnWatchEvent("h", change);
-            await UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Work.Count == 1);
         }
         Assert.Contains(value, await watcher.ReadAsync(), StringComparison.Ordinal);
 

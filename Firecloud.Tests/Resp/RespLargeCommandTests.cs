@@ -44,7 +44,7 @@ public sealed class RespLargeCommandTests
         using (await OccupyAsync(work))
         {
             await client.SendAsync(RespClient.EncodeCommand(Fields("HDEL", CommandRules.MaxArguments)));
-            await UntilAsync(() => work.Count == 1);
+            await Polling.UntilAsync(() => work.Count == 1);
         }
         Assert.Equal(":0", await client.ReadAsync());
         var responses = await client.PipelineAsync(["MULTI"], Fields("HMGET", CommandRules.MaxArguments + 1), ["EXEC"]);
@@ -70,18 +70,18 @@ public sealed class RespLargeCommandTests
         using (await OccupyAsync(server.Work))
         {
             await skipped.SendAsync(RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte)[..200_000]);
-            await UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Work.Count == 1);
             Assert.StartsWith("-ERR", await failed.ExecuteAsync("SET", "k", Megabyte, "INVALID"), StringComparison.Ordinal);
-            await UntilAsync(() => server.Work.Count == 2);
+            await Polling.UntilAsync(() => server.Work.Count == 2);
             Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", Megabyte));
             foreach (var connection in server.Clients)
                 connection.Abort("The test closes the connection.");
         }
-        await UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+        await Polling.UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
         var occupation = await OccupyAsync(server.Work);
         await using var next = await cluster.ConnectAsync();
         using (occupation)
-            await UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Work.Count == 1);
         Assert.Equal(":1000000", await next.ExecuteAsync("STRLEN", "k"));
     }
 
@@ -129,7 +129,7 @@ public sealed class RespLargeCommandTests
             .. Enumerable.Repeat(new[] { "GET", "k" }, 32),
         ]);
         // Wait until the connection is idle, then run EXEC directly to observe its memory reservation before it is released.
-        await UntilAsync(() => connection.IsWaiting);
+        await Polling.UntilAsync(() => connection.IsWaiting);
         var exec = CommandTable.Find("EXEC"u8)!;
         var call = new CommandCall(connection, exec, ["EXEC"u8.ToArray()]);
         await exec.PlanInSteps!(call);

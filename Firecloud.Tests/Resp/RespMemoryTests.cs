@@ -81,7 +81,7 @@ public sealed class RespMemoryTests
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], [.. "MULTI\r\n"u8, .. echo, .. echo[..^10]]);
             }
-            await WaitUntilAsync(() => cluster.Resp(0).Counters.Evicted >= 14, "clients above the memory limit are evicted");
+            await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= 14, "clients above the memory limit are evicted");
             Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", "v"));
         }
         finally
@@ -173,8 +173,11 @@ public sealed class RespMemoryTests
                 await TrySendAsync(greedy[^1], incompleteCommand);
             }
             // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.
-            await WaitUntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
-            await WaitUntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "an evicted client receives an error message");
+            await Polling.UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
+            await Polling.UntilAsync(
+                () => greedy.Any(g => g.Socket.Available > 0),
+                "an evicted client receives an error message"
+            );
             Assert.StartsWith(
                 "-BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded",
                 await greedy.First(g => g.Socket.Available > 0).ReadAsync(),
@@ -199,7 +202,10 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await WaitUntilAsync(() => cluster.Resp(0).Budget.Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await Polling.UntilAsync(
+            () => cluster.Resp(0).Budget.Memory.Bytes == 0,
+            "the memory of disconnected clients is released"
+        );
     }
 
     // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reserved memory after one
@@ -226,7 +232,7 @@ public sealed class RespMemoryTests
                 greedy[^1].Socket.ReceiveBufferSize = 4096;
                 await greedy[^1].SendAsync(request);
             }
-            await WaitUntilAsync(
+            await Polling.UntilAsync(
                 () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).ClientCount <= 3,
                 () =>
                     $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Budget.Memory.Bytes} bytes in use)"
@@ -238,7 +244,10 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await WaitUntilAsync(() => cluster.Resp(0).Budget.Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await Polling.UntilAsync(
+            () => cluster.Resp(0).Budget.Memory.Bytes == 0,
+            "the memory of disconnected clients is released"
+        );
     }
 
     /// <summary>Creates a client memory account that is not attached to a connection.</summary>
@@ -263,16 +272,6 @@ public sealed class RespMemoryTests
         catch (IOException)
         {
             // An evicted client either receives an error message or sees a connection reset.
-        }
-    }
-
-    internal static Task WaitUntilAsync(Func<bool> condition, string description) => WaitUntilAsync(condition, () => description);
-
-    private static async Task WaitUntilAsync(Func<bool> condition, Func<string> description)
-    {
-        for (var deadline = DateTime.UtcNow.AddSeconds(30); !condition(); await Task.Delay(20))
-        {
-            Assert.True(DateTime.UtcNow < deadline, $"The condition was not met within 30 s: {description()}.");
         }
     }
 }

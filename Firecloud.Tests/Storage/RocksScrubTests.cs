@@ -3,6 +3,7 @@ using System.Diagnostics;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -25,7 +26,7 @@ public sealed class RocksScrubTests : IDisposable
         var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30, ScrubInterval = TimeSpan.Zero });
         store.StartScrub(IdlePacer, e => Assert.Fail(e.ToString()));
         var scrub = store.Scrub!;
-        await WaitUntilAsync(() => scrub.CompletedPasses >= 3);
+        await Polling.UntilAsync(() => scrub.CompletedPasses >= 3);
         Assert.True(
             scrub.BytesRead > 3L * KeyCount * 500,
             $"The scrub read only {scrub.BytesRead} bytes in {scrub.CompletedPasses} passes."
@@ -153,7 +154,7 @@ public sealed class RocksScrubTests : IDisposable
         var stopwatch = Stopwatch.StartNew();
         store.StartScrub(IdlePacer, e => Assert.Fail(e.ToString()));
         var scrub = store.Scrub!;
-        await WaitUntilAsync(() => scrub.CompletedPasses == 1);
+        await Polling.UntilAsync(() => scrub.CompletedPasses == 1);
         // Subtract the last chunk, because the scrub does not pause after reading it.
         var minSeconds = (scrub.BytesRead - (512 << 10)) / (double)(1 << 20);
         Assert.True(
@@ -186,12 +187,6 @@ public sealed class RocksScrubTests : IDisposable
         var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 0 });
         store.StartScrub(IdlePacer, _ => { });
         Assert.Null(store.Scrub);
-    }
-
-    private static async Task WaitUntilAsync(Func<bool> condition)
-    {
-        for (var stopwatch = Stopwatch.StartNew(); !condition(); await Task.Delay(10))
-            Assert.True(stopwatch.Elapsed < WaitTimeout, "The condition was not met before the timeout.");
     }
 
     private static async Task AssertScrubDetectsCorruptionAsync(RocksRecordStore store, string expectedFragment)

@@ -3,6 +3,7 @@
 using System.Diagnostics;
 using System.Text;
 using Firecloud.Storage;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -115,14 +116,15 @@ public sealed class RocksSpaceTests : IDisposable
         }
         await PollUntilAsync(() => store.GetSize().SizeBytes < 4 << 20);
 
-        async Task PollUntilAsync(Func<bool> condition)
-        {
-            for (var stopwatch = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
-            {
-                Assert.True(stopwatch.Elapsed.TotalSeconds < 30, $"The store uses {store.GetSize().SizeBytes} bytes.");
-                store.Poll();
-            }
-        }
+        Task PollUntilAsync(Func<bool> condition) =>
+            Polling.UntilAsync(
+                () =>
+                {
+                    store.Poll();
+                    return condition();
+                },
+                () => $"The store uses {store.GetSize().SizeBytes} bytes."
+            );
     }
 
     [Fact]

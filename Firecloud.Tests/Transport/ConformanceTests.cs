@@ -1,6 +1,7 @@
 // Tests the behaviour that Akka.Remote requires of a transport, using real sockets and real actor systems.
 using System.Diagnostics;
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -15,7 +16,7 @@ public class ConformanceTests(ITestOutputHelper output)
         await using var b = UdpSystem.Start();
         for (var i = 0; i < 5_000; i++)
             a.SelectActor(b, "recorder").Tell(i);
-        await UdpSystem.Until(() => b.Received.Count >= 5_000, "5,000 messages");
+        await Polling.UntilAsync(() => b.Received.Count >= 5_000, "5,000 messages");
         Assert.Equal(Enumerable.Range(0, 5_000).Cast<object>(), b.Received);
         var peer = await a.GetPeerStatistics(b);
         Assert.True(peer.Reachable);

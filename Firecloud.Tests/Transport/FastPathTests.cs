@@ -129,7 +129,7 @@ public sealed class FastPathTests
         Assert.False(fastPath.HasCapacity(peer.Address));
         foreach (var (message, _) in akka.Messages)
             node.SelectActor(peer, "recorder").Tell(message);
-        await UdpSystem.Until(() => peer.Received.Count == 2, "both frames");
+        await Polling.UntilAsync(() => peer.Received.Count == 2, "both frames");
         Assert.True(fastPath.HasCapacity(peer.Address));
     }
 
@@ -181,7 +181,7 @@ public sealed class FastPathTests
         await cluster.CrashAsync(1);
         cluster.StartNode(1, FastPathOn);
         foreach (var node in cluster.RunningNodes)
-            await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+            await cluster.UntilAsync(node, Settling.AllVote);
         Assert.Equal(
             [false, true, false],
             cluster.RunningNodes.Select(node => FrameFastPath.For(cluster.System(node)).IsEnabled)
@@ -249,7 +249,7 @@ public sealed class FastPathTests
         Assert.Equal([1], Assert.IsType<Frame>(Assert.Single(outbound.Messages).Message).Bytes.ToArray());
 
         FrameFastPath.For(peer.System).Wrap(inbound).Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => !node.Received.IsEmpty || !inbound.Messages.IsEmpty, "the frame");
+        await Polling.UntilAsync(() => !node.Received.IsEmpty || !inbound.Messages.IsEmpty, "the frame");
         Assert.Empty(inbound.Messages);
         Assert.Equal([2], Assert.IsType<Frame>(Assert.Single(node.Received)).Bytes.ToArray());
     }

@@ -1,6 +1,7 @@
 // Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
@@ -31,10 +32,10 @@ public class FaultTests(ITestOutputHelper output)
         var recorder = await a.SelectActor(b, "recorder").ResolveOne(UdpSystem.Timeout);
         for (var i = 0; i < 2_000; i++)
             recorder.Tell(i % 50 == 0 ? new string('x', 40_000) + i : i);
-        await UdpSystem.Until(() => b.Received.Count >= 2_000, "2,000 messages under loss");
+        await Polling.UntilAsync(() => b.Received.Count >= 2_000, "2,000 messages under loss");
         // Send a final marker message. Delivery is ordered, so any duplicate would arrive before the marker.
         recorder.Tell(2_000);
-        await UdpSystem.Until(() => b.Received.Contains(2_000), "the final message");
+        await Polling.UntilAsync(() => b.Received.Contains(2_000), "the final message");
         var seen = b.Received.Select(m =>
             m is string s ? int.Parse(s.TrimStart('x'), System.Globalization.CultureInfo.InvariantCulture) : (int)m
         );
@@ -57,14 +58,14 @@ public class FaultTests(ITestOutputHelper output)
         var disassociations = survivor.Subscribe(typeof(DisassociatedEvent));
         await crashed.Crash();
         await using var restarted = UdpSystem.Start(crashed.Address.Port!.Value, Hocon);
-        await UdpSystem.Until(() => !disassociations.IsEmpty, "the old association closes");
+        await Polling.UntilAsync(() => !disassociations.IsEmpty, "the old association closes");
 
         // The delay lets the survivor start its handshake while the handshake of the restarted system is in flight.
         var delay = new LinkFault { Delay = TimeSpan.FromMilliseconds(30) };
         await survivor.SetFault(restarted, delay);
         await restarted.SetFault(survivor, delay);
         var request = restarted.AskUntilResponse(survivor);
-        await UdpSystem.Until(() => CountAssociations() > 0, "the restarted system opens an association");
+        await Polling.UntilAsync(() => CountAssociations() > 0, "the restarted system opens an association");
         await Task.WhenAll(request, survivor.AskUntilResponse(restarted));
 
         // The first responses can arrive before the second handshake has completed.
@@ -97,14 +98,17 @@ public class FaultTests(ITestOutputHelper output)
         var clusters = nodes.Select(n => Akka.Cluster.Cluster.Get(n.System)).ToArray();
         await clusters[0].JoinAsync(a.Address).WaitAsync(UdpSystem.Timeout);
         await Task.WhenAll(clusters[1..].Select(cluster => cluster.JoinAsync(a.Address))).WaitAsync(UdpSystem.Timeout);
-        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Members.Count == 4), "every node knows all members");
+        await Polling.UntilAsync(() => clusters.All(cluster => cluster.State.Members.Count == 4), "every node knows all members");
         await PingAllPairs(nodes);
         await SetPartitionFault(nodes, LinkFault.Partition);
-        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.Count >= 2), "the partition is detected");
+        await Polling.UntilAsync(
+            () => clusters.All(cluster => cluster.State.Unreachable.Count >= 2),
+            "the partition is detected"
+        );
         await Task.Delay(partitionDuration);
         await SetPartitionFault(nodes, null);
         await PingAllPairs(nodes);
-        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.IsEmpty), "all members are reachable");
+        await Polling.UntilAsync(() => clusters.All(cluster => cluster.State.Unreachable.IsEmpty), "all members are reachable");
         Assert.All(clusters, cluster => Assert.Equal(4, cluster.State.Members.Count));
         Assert.All(quarantineEvents, events => Assert.Empty(events));
         Assert.Equal(uids, nodes.Select(n => AddressUidExtension.Uid(n.System)));
@@ -162,11 +166,11 @@ public class FaultTests(ITestOutputHelper output)
         await client.AskUntilResponse(standalone);
 
         // Compare with the standalone system's keep-alives instead of elapsed time, because a slow machine delays both systems.
-        await UdpSystem.Until(() => MeasureRatio() < 0.5, "the member sends fewer keep-alives");
+        await Polling.UntilAsync(() => MeasureRatio() < 0.5, "the member sends fewer keep-alives");
 
         var events = member.Subscribe(typeof(PeerUnreachable));
         await client.SetFault(member, new LinkFault { DropIn = 1, DropOut = 1 });
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => events.OfType<PeerUnreachable>().Any(e => e.Peer == client.Address),
             "the failure is reported"
         );
@@ -174,7 +178,7 @@ public class FaultTests(ITestOutputHelper output)
         double MeasureRatio()
         {
             var (fromMember, fromStandalone) = (CountSent(member), CountSent(standalone));
-            UdpSystem.Until(() => CountSent(standalone) >= fromStandalone + 30, "30 keep-alives").Wait();
+            Polling.UntilAsync(() => CountSent(standalone) >= fromStandalone + 30, "30 keep-alives").Wait();
             return (CountSent(member) - fromMember) / 30.0;
         }
 

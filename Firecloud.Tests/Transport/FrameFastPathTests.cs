@@ -2,6 +2,7 @@
 // path.
 using System.Collections.Concurrent;
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
@@ -29,11 +30,11 @@ public sealed class FrameFastPathTests
         await a.PingBothDirections(b);
         var remote = ((ExtendedActorSystem)a.System).Provider.ResolveActorRef($"{b.Address}/user/door");
         remote.Tell(new Frame((byte[])[1, 2, 3]), GetRecorder(a));
-        await UdpSystem.Until(() => !target.Messages.IsEmpty, "the frame");
+        await Polling.UntilAsync(() => !target.Messages.IsEmpty, "the frame");
         var (message, sender) = target.Messages.Single();
         Assert.Equal([1, 2, 3], ((Frame)message).Bytes.ToArray());
         sender.Tell(new Frame((byte[])[4]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => !a.Received.IsEmpty, "the response");
+        await Polling.UntilAsync(() => !a.Received.IsEmpty, "the response");
         Assert.Equal([4], Assert.IsType<Frame>(a.Received.Single()).Bytes.ToArray());
 
         // After the fake actor is unregistered from the fast path, frames for it go through Akka.Remote. Akka cannot resolve the
@@ -56,7 +57,7 @@ public sealed class FrameFastPathTests
         for (var i = 0; i < 100; i++)
             recorder.Tell(new Frame((byte[])[(byte)i]), i % 2 == 0 ? GetRecorder(a) : ActorRefs.NoSender);
         recorder.Tell("no frame", ActorRefs.NoSender);
-        await UdpSystem.Until(() => b.Received.Count == 100, "the frames");
+        await Polling.UntilAsync(() => b.Received.Count == 100, "the frames");
         Assert.Equal(Enumerable.Range(0, 100), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
         Assert.Equal(["no frame"], akka.Messages.Select(t => t.Message));
     }
@@ -80,9 +81,9 @@ public sealed class FrameFastPathTests
         a.SelectActor(b, "other").Tell(other.Messages.Single().Message);
         foreach (var (message, _) in akka.Messages)
             a.SelectActor(b, "recorder").Tell(message);
-        await UdpSystem.Until(() => b.Received.Count == 2, "the frames that were queued in Akka");
+        await Polling.UntilAsync(() => b.Received.Count == 2, "the frames that were queued in Akka");
         recorder.Tell(new Frame((byte[])[3]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => b.Received.Count == 3, "the frame");
+        await Polling.UntilAsync(() => b.Received.Count == 3, "the frame");
         Assert.Equal(2, akka.Messages.Count);
         Assert.Equal([1, 2, 3], b.Received.Select(m => ((Frame)m).Bytes.Span[0]));
     }
@@ -103,7 +104,7 @@ public sealed class FrameFastPathTests
         await using var after = UdpSystem.Start(port, FrameSerializerHocon);
         await a.PingBothDirections(after);
         recorder.Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => after.Received.Any(m => ((Frame)m).Bytes.Span[0] == 2), "the frame");
+        await Polling.UntilAsync(() => after.Received.Any(m => ((Frame)m).Bytes.Span[0] == 2), "the frame");
     }
 
     [Theory]

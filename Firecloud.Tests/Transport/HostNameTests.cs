@@ -27,11 +27,11 @@ public class HostNameTests
         await a.AskUntilResponse(b, Timeout);
         await b.AskUntilResponse(a, Timeout);
         // Each node must recognize the other as a member, receive its link probes and have a direct route to it.
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => a.GetPeerStatistics(b).Result is { Member: 1, DirectLinkUp: true, RouteKnown: true, Relays.Count: 0 },
             "the first node recognizes the second as a member"
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => b.GetPeerStatistics(a).Result is { Member: 0, DirectLinkUp: true, RouteKnown: true, Relays.Count: 0 },
             "the second node recognizes the first as a member"
         );
@@ -89,7 +89,7 @@ public class HostNameTests
 
         await previous.System.Terminate();
 
-        await UdpSystem.Until(() => CountSessions() == 1, "the previous session ends");
+        await Polling.UntilAsync(() => CountSessions() == 1, "the previous session ends");
         Assert.True(PeerDirectory.For(observer.System).IsReachable(moved.Address));
 
         int CountSessions() => observer.Statistics().Result.Peers.Count(peer => peer.Connected);
@@ -98,7 +98,7 @@ public class HostNameTests
         {
             var peer = UdpSystem.Start(port, $"akka.remote.firecloud-udp {{ hostname = pod, bind-hostname = \"{address}\" }}");
             peer.SelectActor(observer, "recorder").Tell("hello");
-            await UdpSystem.Until(() => CountSessions() == sessions, "the peer connects");
+            await Polling.UntilAsync(() => CountSessions() == sessions, "the peer connects");
             return peer;
         }
     }

@@ -3,6 +3,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using Akka.Actor;
 using Akka.Dispatch;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
@@ -98,11 +99,11 @@ public sealed class InlineWorkQueueTests
         for (byte i = 0; i < 10; i++)
         {
             remote.Tell(new Frame((byte[])[i]), FrameFastPathTests.GetRecorder(b));
-            await UdpSystem.Until(() => b.Received.Count == i + 1, "the response");
+            await Polling.UntilAsync(() => b.Received.Count == i + 1, "the response");
         }
         Assert.Equal(Enumerable.Range(0, 10), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
         echo.Tell("local");
-        await UdpSystem.Until(() => threads.Count == 11, "the local message");
+        await Polling.UntilAsync(() => threads.Count == 11, "the local message");
         Assert.Equal(10, threads.Count(t => t.Message is Frame && t.Thread == "firecloud-udp-receive" == isInlineEnabled));
         Assert.NotEqual("firecloud-udp-receive", threads.Last().Thread);
     }
@@ -188,7 +189,7 @@ public sealed class InlineWorkQueueTests
         {
             remote.Tell(new Frame((byte[])[i]), FrameFastPathTests.GetRecorder(b));
             if (i % 10 == 9)
-                await UdpSystem.Until(() => b.Received.Count == i + 1, "the responses");
+                await Polling.UntilAsync(() => b.Received.Count == i + 1, "the responses");
         }
         Assert.Equal(Enumerable.Range(0, 200), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
         var ranInline = threads.Where(t => t.Thread == "firecloud-udp-receive").ToList();

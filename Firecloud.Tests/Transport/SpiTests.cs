@@ -6,6 +6,7 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Remote.Transport;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
@@ -82,7 +83,7 @@ public sealed class SpiTests : IAsyncLifetime
         foreach (var size in sizes)
             Assert.True(local.Handle.Write(ByteString.CopyFrom(CreatePayload(size))));
         Assert.True(remote.Handle.Write(ByteString.CopyFromUtf8("back")));
-        await UdpSystem.Until(() => remote.Payloads.Count == sizes.Length && local.Payloads.Count == 1, "all messages");
+        await Polling.UntilAsync(() => remote.Payloads.Count == sizes.Length && local.Payloads.Count == 1, "all messages");
         Assert.All(sizes.Zip(remote.Payloads), pair =>
             Assert.True(CreatePayload(pair.First).AsSpan().SequenceEqual(pair.Second.Span), $"{pair.First}")
         );
@@ -90,7 +91,10 @@ public sealed class SpiTests : IAsyncLifetime
         if (isBatched)
             Assert.True(Statistics(a).SendCalls < Statistics(a).DatagramsOut, $"{Statistics(a)}");
         else
-            await UdpSystem.Until(() => Statistics(a) is var s && s.SendCalls == s.DatagramsOut, "one system call per datagram");
+            await Polling.UntilAsync(
+                () => Statistics(a) is var s && s.SendCalls == s.DatagramsOut,
+                "one system call per datagram"
+            );
     }
 
     [Theory]
@@ -116,7 +120,7 @@ public sealed class SpiTests : IAsyncLifetime
                     })
                 )
         );
-        await UdpSystem.Until(() => remote.Payloads.Count >= Writers * MessagesPerWriter, "all messages");
+        await Polling.UntilAsync(() => remote.Payloads.Count >= Writers * MessagesPerWriter, "all messages");
         foreach (var writer in remote.Payloads.Select(p => p.ToStringUtf8().Split(' ')).GroupBy(p => p[0]))
         {
             Assert.Equal(Enumerable.Range(0, MessagesPerWriter).Select(i => $"{i}"), writer.Select(p => p[1]));
@@ -135,12 +139,12 @@ public sealed class SpiTests : IAsyncLifetime
         second.Handle.Write(ByteString.CopyFromUtf8("2"));
         reverse.Handle.Write(ByteString.CopyFromUtf8("3"));
         Close(first);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => firstRemote.DisassociatedCount == 1 && secondRemote.Payloads.Count == 1 && reverseRemote.Payloads.Count == 1,
             "the first association closes and the other two deliver their messages"
         );
         Assert.True(second.Handle.Write(ByteString.CopyFromUtf8("still here")));
-        await UdpSystem.Until(() => secondRemote.Payloads.Count == 2, "the second association still delivers messages");
+        await Polling.UntilAsync(() => secondRemote.Payloads.Count == 2, "the second association still delivers messages");
         Assert.Equal((0, 0), (secondRemote.DisassociatedCount, reverseRemote.DisassociatedCount));
     }
 
@@ -155,12 +159,15 @@ public sealed class SpiTests : IAsyncLifetime
                 local.Handle.Write(ByteString.CopyFrom(CreatePayload(i * 200)));
             Close(local);
             Close(local);
-            await UdpSystem.Until(() => remote.DisassociatedCount > 0, "Disassociated");
+            await Polling.UntilAsync(() => remote.DisassociatedCount > 0, "Disassociated");
             Assert.Equal(20, remote.Payloads.Count);
             Assert.Equal((DisassociateInfo.Unknown, 1, 0), (remote.Info, remote.DisassociatedCount, local.DisassociatedCount));
-            await UdpSystem.Until(() => !local.Handle.Write(ByteString.Empty), "writes to the closed association are rejected");
+            await Polling.UntilAsync(
+                () => !local.Handle.Write(ByteString.Empty),
+                "writes to the closed association are rejected"
+            );
         }
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
             "all associations are removed"
         );
@@ -172,7 +179,7 @@ public sealed class SpiTests : IAsyncLifetime
     {
         var (local, remote) = await Connect(await Start(), await Start());
         Close(remote);
-        await UdpSystem.Until(() => local.DisassociatedCount == 1, "Disassociated");
+        await Polling.UntilAsync(() => local.DisassociatedCount == 1, "Disassociated");
         Assert.True(local.Handle.Write(ByteString.CopyFromUtf8("handshake")));
     }
 
@@ -183,10 +190,10 @@ public sealed class SpiTests : IAsyncLifetime
         var b = await Start();
         var (local, remote) = await Connect(a, b);
         await a.Transport.ManagementCommand(new SetLinkFault(b.Address, LinkFault.Partition));
-        await UdpSystem.Until(() => !Statistics(a).Peers[0].Reachable, "the peer is unreachable");
+        await Polling.UntilAsync(() => !Statistics(a).Peers[0].Reachable, "the peer is unreachable");
         local.Handle.Write(ByteString.CopyFromUtf8("handshake"));
         await a.Transport.ManagementCommand(new SetLinkFault(b.Address, null));
-        await UdpSystem.Until(() => !remote.Payloads.IsEmpty, "the handshake");
+        await Polling.UntilAsync(() => !remote.Payloads.IsEmpty, "the handshake");
     }
 
     [Fact]
@@ -197,7 +204,7 @@ public sealed class SpiTests : IAsyncLifetime
         for (var i = 0; i < 100; i++)
             local.Handle.Write(ByteString.CopyFrom(CreatePayload(10_000)));
         Assert.True(await a.Transport.Shutdown());
-        await UdpSystem.Until(() => remote.DisassociatedCount == 1, "Disassociated");
+        await Polling.UntilAsync(() => remote.DisassociatedCount == 1, "Disassociated");
         Assert.Equal(100, remote.Payloads.Count);
         await Assert.ThrowsAsync<InvalidAssociationException>(() => a.Transport.Associate(b.Address));
         Assert.True(await a.Transport.Shutdown());
@@ -212,10 +219,10 @@ public sealed class SpiTests : IAsyncLifetime
         for (var i = 0; i < 10; i++)
             local.Handle.Write(ByteString.CopyFromUtf8("old"));
         var again = await Start($"port = {b.Address.Port}");
-        await UdpSystem.Until(() => local.DisassociatedCount == 1, "the old association closes");
+        await Polling.UntilAsync(() => local.DisassociatedCount == 1, "the old association closes");
         var (fresh, remote) = await Connect(a, again);
         fresh.Handle.Write(ByteString.CopyFromUtf8("new"));
-        await UdpSystem.Until(() => !remote.Payloads.IsEmpty, "a message on the new association");
+        await Polling.UntilAsync(() => !remote.Payloads.IsEmpty, "a message on the new association");
         Assert.Equal(["new"], again.Accepted.SelectMany(end => end.Payloads).Select(p => p.ToStringUtf8()));
         Assert.Equal((DisassociateInfo.Unknown, 1), (local.Info, local.DisassociatedCount));
     }
@@ -245,7 +252,7 @@ public sealed class SpiTests : IAsyncLifetime
             {
                 for (var i = 0; i < 50; i++)
                     local.Handle.Write(ByteString.CopyFromUtf8($"{round} {i} {text}"));
-                await UdpSystem.Until(() => remote.Payloads.Count >= 50, $"round {round}: 50 messages");
+                await Polling.UntilAsync(() => remote.Payloads.Count >= 50, $"round {round}: 50 messages");
                 var expected = Enumerable.Range(0, 50).Select(i => $"{round} {i} {text}");
                 Assert.Equal(expected, remote.Payloads.Select(p => p.ToStringUtf8()));
                 Assert.Equal((0, 0), (local.DisassociatedCount, remote.DisassociatedCount));
@@ -261,8 +268,8 @@ public sealed class SpiTests : IAsyncLifetime
         var (a, b) = (await Start("advanced.unclaimed-after = 100 ms"), await Start("advanced.unclaimed-after = 100 ms"));
         b.RegistersListeners = false;
         await a.Transport.Associate(b.Address);
-        await UdpSystem.Until(() => b.Accepted.Count == 1, "the association is open");
-        await UdpSystem.Until(
+        await Polling.UntilAsync(() => b.Accepted.Count == 1, "the association is open");
+        await Polling.UntilAsync(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
             "both sides remove the association"
         );
@@ -274,13 +281,13 @@ public sealed class SpiTests : IAsyncLifetime
         var (a, b) = (await Start("advanced.idle-session-reap = 100 ms"), await Start());
         var (local, _) = await Connect(a, b);
         Close(local);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => Statistics(a).Peers.All(p => !p.Connected) && Statistics(b).Peers.All(p => !p.Connected),
             "both sides close the idle session"
         );
         var (again, remote) = await Connect(a, b);
         again.Handle.Write(ByteString.CopyFromUtf8("x"));
-        await UdpSystem.Until(() => remote.Payloads.Count == 1, "a message in the new session");
+        await Polling.UntilAsync(() => remote.Payloads.Count == 1, "a message in the new session");
     }
 
     [Theory]
@@ -315,7 +322,7 @@ public sealed class SpiTests : IAsyncLifetime
             sent += datagram.Length;
         }
         local.Handle.Write(ByteString.CopyFromUtf8("through"));
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => remote.Payloads.Count == 1 && Statistics(b).UnknownSession > 0,
             "the valid message arrives after the invalid datagrams"
         );
@@ -339,7 +346,10 @@ public sealed class SpiTests : IAsyncLifetime
         using var client = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         client.Connect(IPAddress.Loopback, a.Address.Port!.Value);
         await client.SendAsync("GET [unhandled]"u8.ToArray());
-        await UdpSystem.Until(() => Statistics(a).TextDatagrams == 1, "the text datagram is counted although no handler is set");
+        await Polling.UntilAsync(
+            () => Statistics(a).TextDatagrams == 1,
+            "the text datagram is counted although no handler is set"
+        );
         await a.Transport.ManagementCommand(
             new SetTextHandler(
                 (text, reply) =>
@@ -431,7 +441,7 @@ public sealed class SpiTests : IAsyncLifetime
     {
         var acceptedBefore = to.Accepted.Count;
         var local = new AssociationEndpoint(await from.Transport.Associate(to.Address));
-        await UdpSystem.Until(() => to.Accepted.Count > acceptedBefore, "the inbound association");
+        await Polling.UntilAsync(() => to.Accepted.Count > acceptedBefore, "the inbound association");
         return (local, to.Accepted.Last());
     }
 

@@ -135,22 +135,6 @@ internal sealed class UdpSystem : IAsyncDisposable
         await other.AskUntilResponse(this);
     }
 
-    /// <summary>
-    /// Waits until a condition is true. On timeout, fails the test with the given description of the condition.
-    /// </summary>
-    public static async Task Until(Func<bool> condition, string description, double timeoutSeconds = 60)
-    {
-        var watch = global::System.Diagnostics.Stopwatch.StartNew();
-        while (!condition())
-        {
-            Assert.True(
-                watch.Elapsed.TotalSeconds < timeoutSeconds,
-                $"Timed out after {timeoutSeconds} s while waiting for: {description}"
-            );
-            await Task.Delay(5);
-        }
-    }
-
     public async Task Crash()
     {
         await Manage(new Crash());

@@ -6,6 +6,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Remote.Transport;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
@@ -26,7 +27,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await a.AskUntilResponse(b);
         var watch = Stopwatch.StartNew();
         await b.Manage(new Crash());
-        await UdpSystem.Until(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
+        await Polling.UntilAsync(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
         output.WriteLine($"The crash was detected after {watch.ElapsedMilliseconds} ms");
         Assert.True(
             watch.ElapsedMilliseconds < 600,
@@ -36,7 +37,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await using var restarted = Start(b.Address.Port!.Value);
         var elapsed = await a.AskUntilResponse(restarted, TimeSpan.FromSeconds(3));
         output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
-        await UdpSystem.Until(() => events.Last() is PeerReachable, "PeerReachable", 2);
+        await Polling.UntilAsync(() => events.Last() is PeerReachable, "PeerReachable", 2);
     }
 
     [Theory]
@@ -52,19 +53,19 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await b.AskUntilResponse(a);
         var before = (await a.GetPeerStatistics(b)).Associations;
         await a.SetFault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable,
             "both sides detect the partition",
             2
         );
         for (var i = 0; i < 100; i++)
             a.SelectActor(b, "recorder").Tell(i);
-        await UdpSystem.Until(() => a.GetPeerStatistics(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
+        await Polling.UntilAsync(() => a.GetPeerStatistics(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
         // Keep the partition in place until the probe interval has backed off to its maximum of 100 ms.
         await Task.Delay(200);
         await a.SetFault(b, null);
         var watch = Stopwatch.StartNew();
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => fromA.LastOrDefault() is PeerReachable && fromB.LastOrDefault() is PeerReachable,
             "both sides detect that the partition has healed",
             2

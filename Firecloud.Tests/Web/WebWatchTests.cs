@@ -127,7 +127,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         {
             await client.HashSetAsync("h", "a", value);
             reads = Task.WhenAll(_browser.GetStringAsync("/api/v1/keys/h"), _browser.GetStringAsync("/api/v1/keys?values=true"));
-            await RespFairnessTests.UntilAsync(() => _server.Work.Count == 3);
+            await Polling.UntilAsync(() => _server.Work.Count == 3);
         }
         Assert.Contains(value, await ReadEventAsync(events), StringComparison.Ordinal);
         Assert.All(await reads, read => Assert.Contains(value, read, StringComparison.Ordinal));

@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.SignalR;
 using Microsoft.AspNetCore.SignalR.Client;
@@ -30,16 +30,16 @@ public sealed class BackplaneTests(SharedRedisServers servers)
         // The client is connected to the other server, which adds it to the group and acknowledges over the backplane.
         await hub.Groups.AddToGroupAsync(remote.ConnectionId!, "room");
         await hub.Clients.Group("room").SendAsync("Receive", "group");
-        await Poll.UntilAsync(() => remoteMessages.Count == 1, "The group message did not arrive.");
+        await Polling.UntilAsync(() => remoteMessages.Count == 1, "The group message did not arrive.");
         await hub.Clients.Client(remote.ConnectionId!).SendAsync("Receive", "direct");
-        await Poll.UntilAsync(() => remoteMessages.Count == 2, "The direct message did not arrive.");
+        await Polling.UntilAsync(() => remoteMessages.Count == 2, "The direct message did not arrive.");
         await hub.Groups.RemoveFromGroupAsync(remote.ConnectionId!, "room");
         await hub.Clients.Group("room").SendAsync("Receive", "empty group");
         string[] broadcasts = [.. Enumerable.Range(0, 50).Select(i => $"broadcast {i}")];
         foreach (var message in broadcasts)
             await hub.Clients.All.SendAsync("Receive", message);
 
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             () => localMessages.Contains(broadcasts[^1]) && remoteMessages.Contains(broadcasts[^1]),
             "The last broadcast did not arrive."
         );
@@ -61,7 +61,7 @@ public sealed class BackplaneTests(SharedRedisServers servers)
         await first.RemoveAsync("removed");
 
         foreach (var key in new[] { "changed", "removed" })
-            await Poll.UntilAsync(() => !second.TryGet<string>(key).HasValue, $"The entry '{key}' was not invalidated.");
+            await Polling.UntilAsync(() => !second.TryGet<string>(key).HasValue, $"The entry '{key}' was not invalidated.");
         Assert.Equal("old", await second.GetOrDefaultAsync<string>("kept"));
         Assert.Equal("new", await first.GetOrDefaultAsync<string>("changed"));
     }

@@ -1,4 +1,4 @@
-using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using Medallion.Threading;
 using Medallion.Threading.Redis;
 using StackExchange.Redis;
@@ -46,7 +46,7 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
         var readers = await Task.WhenAll(locks[..2].Select(each => each.AcquireReadLockAsync(Timeout).AsTask()));
         var writing = locks[2].AcquireWriteLockAsync(Timeout).AsTask();
         // A waiting writer keeps new readers out, and waits for the last of the current readers.
-        await Poll.UntilAsync(() => redis.Database.KeyExistsAsync("document.writer"), "The writer did not start to wait.");
+        await Polling.UntilAsync(() => redis.Database.KeyExistsAsync("document.writer"), "The writer did not start to wait.");
         Assert.Null(await locks[3].TryAcquireReadLockAsync());
         await readers[0].DisposeAsync();
         await UntilRenewedAsync(redis.Database, "document.readers");
@@ -74,7 +74,7 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
     private static async Task UntilRenewedAsync(IDatabase database, string key)
     {
         var before = await database.KeyExpireTimeAsync(key);
-        await Poll.UntilAsync(async () => await database.KeyExpireTimeAsync(key) > before, $"The key {key} was not renewed.");
+        await Polling.UntilAsync(async () => await database.KeyExpireTimeAsync(key) > before, $"The key {key} was not renewed.");
     }
 
     private static async Task AssertRenewedUntilDeletedAsync(
@@ -87,6 +87,6 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
         await UntilRenewedAsync(database, key);
         Assert.False(lost.IsCancellationRequested);
         await database.KeyDeleteAsync(key);
-        await Poll.UntilAsync(() => lost.IsCancellationRequested, $"The holder did not detect the deletion of {key}.");
+        await Polling.UntilAsync(() => lost.IsCancellationRequested, $"The holder did not detect the deletion of {key}.");
     }
 }

@@ -34,7 +34,7 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
             RedisOrFirecloud.GetFailoverOptions(shared.RespPorts)
         );
         var storage = new RedisStorage(connection, new RedisStorageOptions { InvisibilityTimeout = TimeSpan.FromSeconds(3) });
-        await Poll.UntilAsync(() => connection.GetDatabase().SetLength($"{Prefix}servers") == 2, "The workers did not start.");
+        await Polling.UntilAsync(() => connection.GetDatabase().SetLength($"{Prefix}servers") == 2, "The workers did not start.");
         var producers = Task.WhenAll(
             Enumerable
                 .Range(0, Producers)
@@ -96,7 +96,7 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
         Assert.Contains("Hello, Ada", page, StringComparison.Ordinal);
 
         Task UntilLoggedAsync(string text) =>
-            Poll.UntilAsync(() => app.Log.Contains(text, StringComparison.Ordinal), $"The sample did not log '{text}'.");
+            Polling.UntilAsync(() => app.Log.Contains(text, StringComparison.Ordinal), $"The sample did not log '{text}'.");
     }
 
     // Hangfire looks for abandoned jobs once a minute, and waits another minute for a job whose fetch was interrupted. Neither

@@ -66,7 +66,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
                         counters[i].AssertConsistentWith(await RetryAsync(grain.ReadStoredAsync));
                         Assert.True(await RetryAsync(grain.HasStoredReminderAsync));
                         var ticks = await grain.GetTicksAsync();
-                        await Poll.UntilAsync(async () => await grain.GetTicksAsync() > ticks, "A reminder did not fire.");
+                        await Polling.UntilAsync(async () => await grain.GetTicksAsync() > ticks, "A reminder did not fire.");
                     }
                 )
             );
@@ -103,7 +103,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         // The new silo can fire the grain's short-period reminder only after it has loaded the reminder table.
         using var second = await StartSiloAsync(service, shared.RespPorts[2..]);
         var grain = second.Services.GetRequiredService<IGrainFactory>().GetGrain<ICounterGrain>(0);
-        await Poll.UntilAsync(async () => await grain.GetTicksAsync() > 0, "The reminder did not fire.");
+        await Polling.UntilAsync(async () => await grain.GetTicksAsync() > 0, "The reminder did not fire.");
         var stored = (await second.Services.GetRequiredService<IReminderTable>().ReadRows(0, 0)).Reminders;
         Assert.Equal(Enumerable.Range(0, Reminders), stored.Select(reminder => (int)reminder.GrainId.GetIntegerKey()).Order());
         await second.StopAsync();
@@ -114,7 +114,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         var addresses = silos.Select(silo => silo.Services.GetRequiredService<ILocalSiloDetails>().SiloAddress).Order();
         var table = silos[0].Services.GetRequiredService<IMembershipTable>();
         var now = DateTime.UtcNow;
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             async () => (await RetryAsync(() => table.ReadAllAsync())).Members.All(member => member.Item1.IAmAliveTime > now),
             "A silo no longer updates its entry in the membership table."
         );

@@ -1,4 +1,4 @@
-using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.DependencyInjection;
@@ -27,7 +27,7 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
         foreach (var path in paths)
         {
             // Poll, because the middleware caches a response only after sending it.
-            await Poll.UntilAsync(
+            await Polling.UntilAsync(
                 async () => (cached[path] = await GetAsync(first, path)) == await GetAsync(first, path),
                 $"The response for {path} was not cached."
             );
@@ -35,14 +35,14 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
         }
 
         // The library tags cache entries with fire-and-forget commands, so wait for those commands before evicting by tag.
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             async () => await redis.Database.SortedSetLengthAsync("shop:__MSOCT_products") == 2,
             "The responses were not tagged."
         );
         await second.Services.GetRequiredService<IOutputCacheStore>().EvictByTagAsync("products", CancellationToken.None);
 
         foreach (var path in paths[..2])
-            await Poll.UntilAsync(async () => await GetAsync(first, path) != cached[path], $"{path} was not evicted.");
+            await Polling.UntilAsync(async () => await GetAsync(first, path) != cached[path], $"{path} was not evicted.");
         Assert.Equal(cached["/news"], await GetAsync(first, "/news"));
 
         Task<string> GetAsync(WebApplication app, string path) => http.GetStringAsync(app.GetUrl(path));
@@ -68,7 +68,7 @@ public sealed class OutputCacheTests(SharedRedisServers servers)
         Assert.All(await Task.WhenAll(keys.Select(key => store.GetAsync(key, CancellationToken.None).AsTask())), Assert.Null);
 
         Task UntilTaggedAsync(int count) =>
-            Poll.UntilAsync(
+            Polling.UntilAsync(
                 async () => await redis.Database.SortedSetLengthAsync("shop:__MSOCT_large") == count,
                 $"The tag does not have {count} keys."
             );

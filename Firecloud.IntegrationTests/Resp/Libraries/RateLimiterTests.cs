@@ -1,5 +1,5 @@
 using System.Threading.RateLimiting;
-using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using RedisRateLimiting;
 using StackExchange.Redis;
 using Xunit;
@@ -50,7 +50,7 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
         var start = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         Assert.True((await limiter.AcquireAsync()).IsAcquired);
 
-        await Poll.UntilAsync(async () => (await limiter.AcquireAsync()).IsAcquired, "The limiter granted no second permit.");
+        await Polling.UntilAsync(async () => (await limiter.AcquireAsync()).IsAcquired, "The limiter granted no second permit.");
 
         Assert.InRange(DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - start, period.TotalMilliseconds, double.MaxValue);
     }
@@ -66,7 +66,7 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
         Assert.True(held.IsAcquired);
 
         var queued = second.AcquireAsync().AsTask();
-        await Poll.UntilAsync(() => first.GetStatistics()!.CurrentQueuedCount == 1, "The request was not queued.");
+        await Polling.UntilAsync(() => first.GetStatistics()!.CurrentQueuedCount == 1, "The request was not queued.");
         Assert.False((await first.AcquireAsync()).IsAcquired);
         Assert.False(queued.IsCompleted);
         held.Dispose();

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clusters;
 using StackExchange.Redis;
 using Xunit;
 
@@ -26,7 +27,7 @@ public sealed class SubscriberFailoverTests(SharedCluster shared)
         await cluster.Node(node).KillAsync();
 
         // Messages are lost until the client has subscribed again.
-        await Poll.UntilAsync(
+        await Polling.UntilAsync(
             async () =>
             {
                 await publisher.GetSubscriber().PublishAsync(channel, "after the kill");

@@ -102,7 +102,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         output.WriteLine(
             $"The restarted node was reachable after {inboundDelay.TotalMilliseconds:0} ms and reached another node {outboundDelay.TotalMilliseconds:0} ms later"
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => _nodes[0].GetPeerStatistics(_nodes[3]).Result.Relays.SequenceEqual([GetNodeAddress(2)]),
             "a route through node 2"
         );
@@ -117,7 +117,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         (int A, int B)[] failedLinks = [(0, 2), (0, 3), (1, 2), (1, 3)];
         foreach (var (a, b) in failedLinks)
             await SetBidirectionalFailureAsync(a, b, true);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 failedLinks.All(c =>
                     !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable
@@ -125,7 +125,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
                 ),
             "the peers across the partition become unreachable"
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 failedLinks.All(c =>
                     !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.RouteKnown
@@ -136,7 +136,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         foreach (var (a, b) in failedLinks)
             await SetBidirectionalFailureAsync(a, b, false);
         var watch = System.Diagnostics.Stopwatch.StartNew();
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 failedLinks.All(c =>
                     _nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable
@@ -181,7 +181,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             // Let the node catch up after every 50 datagrams. A larger batch could overflow the small socket receive buffer of an
             // unprivileged process.
             if (i % 50 == 49)
-                await UdpSystem.Until(
+                await Polling.UntilAsync(
                     () => _nodes[1].Statistics().Result.RelayRefused > before + i,
                     "all forged datagrams are rejected"
                 );
@@ -199,9 +199,9 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         _nodes[3].System.EventStream.Subscribe(listener, typeof(RouteChanged));
         await PingAllPairsAsync();
         await SetBidirectionalFailureAsync(0, 3, true);
-        await UdpSystem.Until(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1), "blocked");
+        await Polling.UntilAsync(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1), "blocked");
         await SetBidirectionalFailureAsync(0, 3, false);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 0),
             "the direct route is restored"
         );
@@ -228,7 +228,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     private static Task UntilEachPairProgressesAsync(int[] responses)
     {
         int[] before = [.. responses];
-        return UdpSystem.Until(() => responses.Zip(before).All(pair => pair.First >= pair.Second + 10), "ten responses per pair");
+        return Polling.UntilAsync(
+            () => responses.Zip(before).All(pair => pair.First >= pair.Second + 10),
+            "ten responses per pair"
+        );
     }
 
     private UdpSystem Start(int port) =>

@@ -2,6 +2,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
@@ -140,7 +141,7 @@ public class ClientBudgetTests
         var to = ((ExtendedActorSystem)node.System).Provider.ResolveActorRef($"{greedy.Address}/user/recorder");
         for (var i = 0; i < 100; i++)
             to.Tell(new Frame(new byte[200_000]));
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 log.Lines.Any(l =>
                     l.Contains("client one at", StringComparison.Ordinal)
@@ -148,7 +149,7 @@ public class ClientBudgetTests
                 ),
             "the node logs that it disconnected the greedy client"
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => node.Statistics().Result.ClientBytes < 1 << 20,
             "the buffers of the greedy client are released"
         );

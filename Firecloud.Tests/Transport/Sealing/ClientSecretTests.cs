@@ -1,5 +1,6 @@
 // Tests per-client secrets, including naming, key ID collisions, revocation and the isolation of clients from each other.
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
@@ -29,7 +30,7 @@ public class ClientSecretTests(ITestOutputHelper output)
         await using var restarted = UdpSystem.Start(node.Address.Port!.Value, NodeHocon(("web", TestSecrets.New)));
         await AssertServed(web, restarted);
         billing.SelectActor(restarted, "recorder").Tell(Message);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => restarted.Statistics().Result.WrongKey + restarted.Statistics().Result.Forged > 3,
             "the revoked client is rejected"
         );
@@ -81,7 +82,7 @@ public class ClientSecretTests(ITestOutputHelper output)
             }
         );
         await AssertServed(victim, node);
-        await UdpSystem.Until(() => sent is not null, "a data packet from the victim");
+        await Polling.UntilAsync(() => sent is not null, "a data packet from the victim");
         Assert.True(DatagramHeader.TryParse(sent, out var header));
         var ring = SealTests.CreateKeyRing(TestSecrets.New);
         using (var seal = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement()))
@@ -94,7 +95,7 @@ public class ClientSecretTests(ITestOutputHelper output)
                 await victim.Manage(new Inject(node.Address, forged));
             }
         }
-        await UdpSystem.Until(() => node.Statistics().Result.WrongKey >= 50, "all forged packets are rejected");
+        await Polling.UntilAsync(() => node.Statistics().Result.WrongKey >= 50, "all forged packets are rejected");
 
         var handshake = new HandshakeSeal(ring);
         ulong cookie = 0;
@@ -118,14 +119,14 @@ public class ClientSecretTests(ITestOutputHelper output)
         using var pair = new KeyPair();
         var hello = new Hello(77, 78, 0, 0, 65_536, $"{victim.Address}") { Key = pair.Public }.WithDigest();
         await victim.Manage(new Inject(node.Address, SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello)));
-        await UdpSystem.Until(() => cookie != 0, "a Retry with a cookie");
+        await Polling.UntilAsync(() => cookie != 0, "a Retry with a cookie");
         await victim.Manage(
             new Inject(
                 node.Address,
                 SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie })
             )
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => log.Lines.Any(l => l.Contains("(authenticated as: attacker)", StringComparison.Ordinal)),
             "the node logs that it rejected the attacker's handshake"
         );
@@ -173,7 +174,7 @@ public class ClientSecretTests(ITestOutputHelper output)
                 hello = hello with { Cookie = retry.Cookie };
             }
         }
-        await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused >= 4, "all false addresses are rejected");
+        await Polling.UntilAsync(() => node.Statistics().Result.MessagesRefused >= 4, "all false addresses are rejected");
         Assert.Equal(1, (await node.GetPeerStatistics(other)).Sessions);
         Assert.Single((await node.Statistics()).Peers, p => p.Connected);
     }
@@ -208,7 +209,7 @@ public class ClientSecretTests(ITestOutputHelper output)
         await early.Manage(new Crash());
         var refused = (await node.Statistics()).MessagesRefused;
         ResolveEcho(late, node).Tell(Message);
-        await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused > refused, "the claim is rejected");
+        await Polling.UntilAsync(() => node.Statistics().Result.MessagesRefused > refused, "the claim is rejected");
         await AssertServed(genuine, node);
         Assert.Single((await node.Statistics()).Peers, p => p.Connected);
     }

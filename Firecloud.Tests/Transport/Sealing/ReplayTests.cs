@@ -1,6 +1,7 @@
 // Tests replay attacks by an on-path attacker that records all datagrams and resends them with spoofed source addresses.
 using System.Collections.Concurrent;
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
@@ -48,7 +49,7 @@ public class ReplayTests(ITestOutputHelper output)
         var (before, events) = (await CountAssociations(a, b), await SubscribeToReachability(a, b));
         b.SelectActor(a, "recorder").Tell("before");
         a.SelectActor(b, "recorder").Tell("before");
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => a.Received.Contains("before") && b.Received.Contains("before"),
             "the messages sent before the replay"
         );
@@ -105,7 +106,7 @@ public class ReplayTests(ITestOutputHelper output)
             }
         );
         a.SelectActor(b, "echo").Tell("hi");
-        await UdpSystem.Until(() => hellos.Count > 3, "Hellos with a cookie");
+        await Polling.UntilAsync(() => hellos.Count > 3, "Hellos with a cookie");
         await a.Crash();
         Assert.All((await b.Statistics()).Peers, p => Assert.False(p.Connected));
         await using var restarted = UdpSystem.Start(a.Address.Port!.Value, hocon);
@@ -125,7 +126,7 @@ public class ReplayTests(ITestOutputHelper output)
         );
         foreach (var hello in hellos)
             await restarted.Manage(new Inject(b.Address, hello));
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck),
             "a HelloAck that shows the cookie is still valid"
         );
@@ -150,7 +151,7 @@ public class ReplayTests(ITestOutputHelper output)
         Assert.True(DatagramHeader.TryParse(data, out var header));
         foreach (var number in (long[])[0, header.Number, header.Number + 100_000])
         {
-            await UdpSystem.Until(() => a.GetPeerStatistics(b).Result.BytesInFlight == 0, "all packets are acknowledged");
+            await Polling.UntilAsync(() => a.GetPeerStatistics(b).Result.BytesInFlight == 0, "all packets are acknowledged");
             var reset = new byte[28];
             (header with { Kind = DatagramKind.Reset, Number = number }).Write(reset);
             ChecksumSeal.Instance.Seal(reset);

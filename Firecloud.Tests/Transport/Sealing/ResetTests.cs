@@ -4,6 +4,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
@@ -64,10 +65,10 @@ public class ResetTests(ITestOutputHelper output)
         {
             a.SelectActor(b, "recorder").Tell(i);
             if (i % 20 == 0)
-                await UdpSystem.Until(() => b.Received.Count > i, "the previous messages");
+                await Polling.UntilAsync(() => b.Received.Count > i, "the previous messages");
         }
-        await UdpSystem.Until(() => b.Received.Count == 2_000, "2,000 messages");
-        await UdpSystem.Until(() => resets.Count > 20, "resets from C");
+        await Polling.UntilAsync(() => b.Received.Count == 2_000, "2,000 messages");
+        await Polling.UntilAsync(() => resets.Count > 20, "resets from C");
         Assert.Equal(Enumerable.Range(0, 2_000).Cast<object>(), b.Received);
         Assert.Empty(unreachableEvents);
         Assert.Equal((1, 1), ((await a.GetPeerStatistics(b)).Sessions, (await b.GetPeerStatistics(a)).Sessions));
@@ -156,7 +157,7 @@ public class ResetTests(ITestOutputHelper output)
         });
         var target = new Address("akka.udp", "test", "127.0.0.2", port);
         a.System.ActorSelection($"{target}/user/echo").Tell("hi");
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck),
             "C responds to the redirected Hello"
         );

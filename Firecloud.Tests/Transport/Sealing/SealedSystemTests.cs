@@ -1,6 +1,7 @@
 // Tests actor systems with secrets on real sockets, covering authentication, secret rotation, bind address restrictions and the
 // validation of secrets.
 using Akka.Configuration;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
@@ -38,7 +39,7 @@ public class SealedSystemTests
         await b.AskUntilResponse(a, Timeout);
         for (var i = 0; i < 1_000; i++)
             a.SelectActor(b, "recorder").Tell(i);
-        await UdpSystem.Until(() => b.Received.Count == 1_000, "1,000 messages");
+        await Polling.UntilAsync(() => b.Received.Count == 1_000, "1,000 messages");
         Assert.Equal(Enumerable.Range(0, 1_000).Cast<object>(), b.Received);
         Assert.Equal(0, leaked);
         var statistics = await b.Statistics();
@@ -92,7 +93,7 @@ public class SealedSystemTests
         await using var b = UdpSystem.Start(hocon: SecretsHocon(second));
         a.SelectActor(b, "recorder").Tell("hi");
         b.SelectActor(a, "recorder").Tell("hi");
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 log.Lines.Any(l =>
                     l.Contains(warning, StringComparison.Ordinal)
@@ -102,7 +103,10 @@ public class SealedSystemTests
         );
         // The warning is logged at most once every 10 s, not for every datagram.
         Assert.Single(log.Lines, l => l.Contains(warning, StringComparison.Ordinal));
-        await UdpSystem.Until(() => a.Statistics().Result is { } s && s.WrongKey + s.Unsealed > 3, "several Hellos are rejected");
+        await Polling.UntilAsync(
+            () => a.Statistics().Result is { } s && s.WrongKey + s.Unsealed > 3,
+            "several Hellos are rejected"
+        );
         var statistics = await a.Statistics();
         Assert.All(statistics.Peers, p => Assert.False(p.Connected));
         Assert.All((await b.Statistics()).Peers, p => Assert.False(p.Connected));

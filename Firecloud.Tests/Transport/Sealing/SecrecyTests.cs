@@ -3,6 +3,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using CsCheck;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
@@ -107,7 +108,7 @@ public class SecrecyTests
             await a.Manage(new Inject(b.Address, altered));
         }
         await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1,
             "all altered Hellos are rejected"
         );
@@ -134,7 +135,7 @@ public class SecrecyTests
         Assert.Equal(VersionRange.Supported, ours.Versions);
         var expectedMessage =
             $"the peer supports protocol version 9, but this process supports {VersionRange.Supported}. Upgrade this process";
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 log.Lines.Any(l =>
                     l.Contains(expectedMessage, StringComparison.Ordinal) && l.Contains($":{port}", StringComparison.Ordinal)
@@ -156,7 +157,7 @@ public class SecrecyTests
             "127.0.0.1",
             a.Address.Port!.Value
         );
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () =>
                 log.Lines.Any(l =>
                     l.Contains("Failed to associate with", StringComparison.Ordinal)

@@ -32,7 +32,7 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
             await from.AskUntilResponse(to, Timeout);
         await a.SetFault(c, LinkFault.Partition);
         await c.SetFault(a, LinkFault.Partition);
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => FormatRelays(a, c) == names[1] && FormatRelays(c, a) == names[1],
             "both routes use the relay"
         );
@@ -43,7 +43,7 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
         // nodes.
         var before = (await b.Statistics()).WrongKey;
         var datagramsBefore = (await b.Statistics()).DatagramsIn;
-        await UdpSystem.Until(
+        await Polling.UntilAsync(
             () => b.Statistics().Result.DatagramsIn > datagramsBefore + 100,
             "the relay receives 100 more datagrams, including link probes"
         );

@@ -19,7 +19,7 @@ namespace Firecloud.TestSupport.Clusters;
 /// <summary>A cluster whose nodes all run in the test process.</summary>
 internal sealed partial class InProcessCluster : IAsyncDisposable
 {
-    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromSeconds(60) * Polling.TimeFactor;
 
     private readonly string _host;
     private string _settings;
@@ -98,7 +98,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
             for (var i = 0; i < cluster.Count; i++)
                 cluster.StartNode(i);
             for (var i = 0; i < cluster.Count; i++)
-                await cluster.UntilAsync(i, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                await cluster.UntilAsync(i, Settling.AllVote);
             return cluster;
         }
         catch

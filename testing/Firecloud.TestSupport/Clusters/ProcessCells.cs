@@ -291,7 +291,7 @@ internal sealed class ProcessCells : IAsyncDisposable
         await Nodes.DisposeAsync();
     }
 
-    private static bool IsCellComplete(NodeStatus status) => status.Members.All(m => m is { Reachable: true, Voting: true });
+    private static bool IsCellComplete(NodeStatus status) => Settling.AllVote(status);
 
     private static string Describe(ClusterMap? map) =>
         string.Join(

@@ -13,7 +13,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     // A small write buffer makes the store flush and compact even in a short test.
     private const string SmallWriteBuffer = "firecloud.advanced.storage.write-buffer = 1 MiB";
 
-    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2) * Polling.TimeFactor;
 
     private readonly ProcessClusterOptions _options;
     private readonly WorkDirectory? _temporaryDirectory;
@@ -198,7 +198,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
             await UntilAsync(node, status =>
             {
                 ThrowIfAnyExited();
-                return status.Members.All(member => member is { Reachable: true, Voting: true });
+                return Settling.AllVote(status);
             });
         }
     }
