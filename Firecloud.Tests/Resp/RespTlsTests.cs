@@ -6,6 +6,7 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
+using Firecloud.Tests.Security;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
@@ -19,6 +20,7 @@ public sealed class RespTlsTests : IDisposable
     private const string ClientAuthenticationOid = "1.3.6.1.5.5.7.3.2";
     private const string AnonymousWrite = "firecloud.security.anonymous-access = write";
 
+    private readonly CertificateRejections _rejections = new();
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
     private readonly X509Certificate2 _authority = CreateAuthority("authority");
 
@@ -35,7 +37,7 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Server_trusts_only_client_certificates_from_the_configured_CA()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync(await CreateTlsConfigAsync(), AnonymousWrite, [2, 1]);
+        await using var cluster = await _rejections.StartNodeAsync(await CreateTlsConfigAsync(), AnonymousWrite);
         Assert.True(cluster.Resp(0).AcceptsRemoteClients);
         using var trusted = IssueCertificate(_authority, "client");
         using var forClients = IssueCertificate(_authority, "client", ClientAuthenticationOid);
@@ -58,8 +60,9 @@ public sealed class RespTlsTests : IDisposable
         using var untrustedAuthority = CreateAuthority("stranger");
         using var untrusted = IssueCertificate(untrustedAuthority, "client");
         using var server = IssueCertificate(_authority, "localhost", ServerAuthenticationOid);
-        foreach (var clientCertificate in new[] { untrusted, server, null })
-            await AssertRejectedAsync(cluster, clientCertificate);
+        await AssertRejectedAsync(cluster, untrusted, CertificateRejections.UnknownIssuer);
+        await AssertRejectedAsync(cluster, server, "invalid policy");
+        await AssertRejectedAsync(cluster, null, "the client presented none");
     }
 
     [Fact]
@@ -68,26 +71,25 @@ public sealed class RespTlsTests : IDisposable
         using var trusted = IssueCertificate(_authority, "client");
         using var compromised = IssueCertificate(_authority, "lost");
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        await using var cluster = await InProcessCluster.StartWithRespAsync(
+        await using var cluster = await _rejections.StartNodeAsync(
             await CreateTlsConfigAsync($"client-crl = \"{RevocationListFile}\""),
-            AnonymousWrite,
-            [2, 1]
+            AnonymousWrite
         );
         await AssertAcceptedAsync(cluster, trusted);
         await AssertAcceptedAsync(cluster, compromised);
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1), compromised);
         Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertAcceptedAsync(cluster, trusted);
-        await AssertRejectedAsync(cluster, compromised);
+        await AssertRejectedAsync(cluster, compromised, CertificateRejections.Revoked);
         // The server rejects all clients when it cannot trust the revocation list. Test an expired list first, and then a list
         // signed by a different CA with the same name.
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddMinutes(-1));
         Assert.Null(cluster.Node(0).Reloader.Reload());
-        await AssertRejectedAsync(cluster, trusted);
+        await AssertRejectedAsync(cluster, trusted, "the revocation list of CN=authority expired");
         using var impostorAuthority = CreateAuthority("authority");
         await WriteRevocationListAsync(impostorAuthority, DateTimeOffset.UtcNow.AddDays(1));
         Assert.Null(cluster.Node(0).Reloader.Reload());
-        await AssertRejectedAsync(cluster, trusted);
+        await AssertRejectedAsync(cluster, trusted, "contains no revocation list from CN=authority");
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
         Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertAcceptedAsync(cluster, trusted);
@@ -244,14 +246,8 @@ public sealed class RespTlsTests : IDisposable
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
-    // Asserts that the server rejects the certificate. The method sends a command, because the rejection may become visible only
-    // after the TLS handshake.
-    private static Task<Exception> AssertRejectedAsync(InProcessCluster cluster, X509Certificate2? clientCertificate) =>
-        Assert.ThrowsAnyAsync<Exception>(async () =>
-        {
-            await using var client = await ConnectAsync(cluster, clientCertificate);
-            await client.ExecuteAsync("PING");
-        });
+    private Task AssertRejectedAsync(InProcessCluster cluster, X509Certificate2? clientCertificate, string reason) =>
+        _rejections.AssertRejectedAsync(reason, () => ConnectAsync(cluster, clientCertificate));
 
     private static Task<RespTestClient> ConnectAsync(InProcessCluster cluster, X509Certificate2? clientCertificate) =>
         RespTestClient.ConnectAsync(cluster.RespPort(), wrapStream: async stream =>

@@ -1,7 +1,6 @@
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
-using System.Security.Authentication;
 using System.Text;
 using Akka.Actor;
 using Akka.Event;
@@ -16,6 +15,8 @@ namespace Firecloud.Tests.Security;
 /// <summary>Tests the TLS handshakes of the Redis protocol and HTTP listeners.</summary>
 public sealed class TlsListenerTests
 {
+    private readonly CertificateRejections _rejections = new();
+
     [Fact]
     public async Task Listeners_send_their_certificate_chain_and_never_fetch_URLs_from_certificates()
     {
@@ -33,9 +34,12 @@ public sealed class TlsListenerTests
 
         foreach (var untrusted in new[] { foreign.IssueClient(), pki.IssueClient() with { Issuer = pki.ServerCa } })
         {
-            Assert.False(await CanConnectAsync(pki, cluster.RespPort(), untrusted));
+            const string Reason = CertificateRejections.UnknownIssuer;
+            await _rejections.AssertRejectedAsync(Reason, () => pki.ConnectAsync(cluster.RespPort(), untrusted));
             using var rejected = pki.CreateHttpClient(untrusted);
-            await Assert.ThrowsAsync<HttpRequestException>(() => rejected.GetAsync(url));
+            await _rejections.AssertLoggedAsync(Reason, () =>
+                Assert.ThrowsAsync<HttpRequestException>(() => rejected.GetAsync(url))
+            );
         }
         Assert.False(downloads.Pending(), "The node connected to a URL from a certificate.");
     }
@@ -73,7 +77,8 @@ public sealed class TlsListenerTests
         using var inbox = Inbox.Create(cluster.System(0));
         cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));
         var boss = pki.IssueClient("boss");
-        Assert.True(await CanConnectAsync(pki, (await cluster.StartRespServerAsync(0)).Address.Port, boss));
+        await using var client = await pki.ConnectAsync((await cluster.StartRespServerAsync(0)).Address.Port, boss);
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         var entry = inbox.ReceiveWhere(line => $"{line}".Contains("F303", StringComparison.Ordinal), TimeSpan.FromSeconds(20));
         Assert.Contains("logged in as user boss", $"{entry}", StringComparison.Ordinal);
 
@@ -120,26 +125,11 @@ public sealed class TlsListenerTests
         }
     }
 
-    internal static async Task<bool> CanConnectAsync(TestPki pki, int port, TestIdentity identity)
-    {
-        try
-        {
-            await using var client = await pki.ConnectAsync(port, identity);
-            await client.SendAsync("PING\r\n"u8.ToArray());
-            return await client.ReadAsync() == "+PONG";
-        }
-        catch (Exception e) when (e is IOException or AuthenticationException)
-        {
-            return false;
-        }
-    }
-
-    private static Task<InProcessCluster> StartAsync(TestPki pki, bool isMutual) =>
-        InProcessCluster.StartWithRespAsync(
+    private Task<InProcessCluster> StartAsync(TestPki pki, bool isMutual) =>
+        _rejections.StartNodeAsync(
             "",
             pki.GetSettings(pki.IssueServer(), isMutual)
-                + "firecloud.security.anonymous-access = write\nfirecloud.http.listen = \"127.0.0.1:0\"",
-            [1]
+                + "firecloud.security.anonymous-access = write\nfirecloud.http.listen = \"127.0.0.1:0\""
         );
 
     private sealed record DuplexPipe(PipeReader Input, PipeWriter Output) : IDuplexPipe;

@@ -15,6 +15,7 @@ namespace Firecloud.Tests.Security;
 /// <summary>Tests the replacement and the expiry of TLS files in a running node.</summary>
 public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
 {
+    private readonly CertificateRejections _rejections = new();
     private readonly TestPki _pki = new();
     private readonly TestIdentity _server;
     private readonly TestIdentity _client;
@@ -32,15 +33,14 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
     private static DateTimeOffset Now => DateTimeOffset.UtcNow;
 
     public async Task InitializeAsync() =>
-        _cluster = await InProcessCluster.StartWithRespAsync(
+        _cluster = await _rejections.StartNodeAsync(
             "",
             $"""
             {_pki.GetSettings(_server, requiresClientCertificate: true)}
             firecloud.security.tls.client-crl = "{_crlFile}"
             firecloud.security.anonymous-access = write
             firecloud.http.listen = "127.0.0.1:0"
-            """,
-            [1]
+            """
         );
 
     public async Task DisposeAsync() => await _cluster.DisposeAsync();
@@ -99,8 +99,9 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
             }
             File.Delete(file);
             Assert.Contains(file, Reload(), StringComparison.Ordinal);
-            Assert.True(await CanConnectAsync(_client));
-            Assert.False(await CanConnectAsync(_revoked));
+            await using var accepted = await _pki.ConnectAsync(_cluster.RespPort(), _client);
+            Assert.Equal("+PONG", await accepted.ExecuteAsync("PING"));
+            await AssertRejectedAsync(_revoked, CertificateRejections.Revoked);
             _pki.Write(name, original);
         }
         _pki.IssueServer(notAfter: Now.AddHours(-1));
@@ -110,10 +111,14 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
     }
 
     [Theory]
-    [InlineData("root removed")]
-    [InlineData("intermediate revoked")]
-    [InlineData("list expires")]
-    public async Task Listener_closes_only_connections_whose_certificate_is_no_longer_trusted(string change)
+    [InlineData("root removed", "self-signed certificate in certificate chain", CertificateRejections.UnknownIssuer)]
+    [InlineData("intermediate revoked", CertificateRejections.Revoked, CertificateRejections.Revoked)]
+    [InlineData("list expires", "expired at", "expired at")]
+    public async Task Listener_closes_only_connections_whose_certificate_is_no_longer_trusted(
+        string change,
+        string closeReason,
+        string reason
+    )
     {
         using var next = new TestPki();
         var nextCrl = TestPki.CreateCrl(next.ClientCa, Now.AddDays(2));
@@ -124,15 +129,18 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
         await using var closed = await _pki.ConnectAsync(_cluster.RespPort(), _client);
         Assert.Equal("+PONG", await closed.ExecuteAsync("PING"));
 
-        if (change == "root removed")
-            _pki.Write("root.crt", TestPki.ToPem(next.Root));
-        else if (change == "intermediate revoked")
-            _pki.Write("crl.pem", CreateCrl() + nextCrl + TestPki.CreateCrl(_pki.Root, Now.AddDays(2), _pki.ClientCa));
-        else
-            _pki.Write("crl.pem", TestPki.CreateCrl(_pki.ClientCa, Now.AddSeconds(1.5)) + nextCrl);
-        Assert.Null(Reload());
-        Assert.Null(await closed.ReadAsync());
-        Assert.False(await CanConnectAsync(_client));
+        await _rejections.AssertLoggedAsync(closeReason, async () =>
+        {
+            if (change == "root removed")
+                _pki.Write("root.crt", TestPki.ToPem(next.Root));
+            else if (change == "intermediate revoked")
+                _pki.Write("crl.pem", CreateCrl() + nextCrl + TestPki.CreateCrl(_pki.Root, Now.AddDays(2), _pki.ClientCa));
+            else
+                _pki.Write("crl.pem", TestPki.CreateCrl(_pki.ClientCa, Now.AddSeconds(1.5)) + nextCrl);
+            Assert.Null(Reload());
+            Assert.Null(await closed.ReadAsync());
+        });
+        await AssertRejectedAsync(_client, reason);
         Assert.Equal("+PONG", await kept.ExecuteAsync("PING"));
     }
 
@@ -140,8 +148,8 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
 
     private string? Reload() => _cluster.Node(0).Reloader.Reload();
 
-    private Task<bool> CanConnectAsync(TestIdentity client) =>
-        TlsListenerTests.CanConnectAsync(_pki, _cluster.RespPort(), client);
+    private Task AssertRejectedAsync(TestIdentity client, string reason) =>
+        _rejections.AssertRejectedAsync(reason, () => _pki.ConnectAsync(_cluster.RespPort(), client));
 
     private async Task<IEnumerable<string>> FindTlsProblemsAsync()
     {
