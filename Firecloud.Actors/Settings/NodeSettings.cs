@@ -49,12 +49,8 @@ internal sealed class NodeSettings
         )
         {
             MaxValueBytes = Limits.MaxValueBytes,
-            MaxBatches = 1,
             AcceptDelayMs = reader.ReadMilliseconds("advanced.coordinator.accept-delay", 0, 100),
             HedgeAfterMs = reader.ReadMilliseconds("advanced.coordinator.hedge-after", 0, 10_000),
-            ReclaimAfterGets = 16,
-            LogSlots = LogSlots.Count,
-            MaxDedupEntries = PackedDedupList.MaxEntries,
             HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2, // A held request must not be retried.
             MaxMemoryBytes = reader.ReadMemoryLimit("advanced.coordinator.memory", 256 << 20),
         };

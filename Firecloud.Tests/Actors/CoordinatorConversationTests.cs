@@ -3,6 +3,8 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
@@ -62,6 +64,41 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         RespondOk(accept, from: [1, 1, 1]);
         Client.ExpectNoMsg();
+    }
+
+    [Fact]
+    public void Transaction_commits_when_a_quorum_has_accepted_one_log_record_and_writes_its_keys_afterwards()
+    {
+        var attempt = new TransactionId(1, 1);
+        var commitSlot = TransactionKeys.ForSlot(1);
+        StartCoordinator(Master);
+        Submit(Make.Put("old"));
+        CompleteTakeover();
+        AcceptBatch();
+        ExpectResult(ResultKind.Done);
+        Submit(Operation.Put(CommitRecord.Empty), key: commitSlot);
+        AcceptBatch();
+        var slotVersion = ExpectResult(ResultKind.Done).Version;
+
+        // The lock exists only in the owner's memory.
+        Submit(TransactionStep.CreateLock(new TransactionLock(attempt, slotVersion, 1, 250), 1, isSpeculative: true));
+        var lockVersion = ExpectResult(ResultKind.Done).Chosen;
+        ExpectNoMsgAt(Replicas);
+
+        var write = new TransactionWrite(Make.Key, lockVersion, Make.Bytes("new"), ValueKind.String, 0, 0);
+        Submit(TransactionStep.CreateCommit(slotVersion, new CommitRecord(attempt.Attempt, [write]).Encode()), key: commitSlot);
+        Assert.Equal(LogSlots.Keys, AcceptBatch()); // Only the first commit of a cluster creates the log slots.
+        var logged = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
+        Assert.Contains(logged.Key, LogSlots.Keys);
+        Assert.Equal([commitSlot, Make.Key], LogCodec.Decode(logged.Record!.Value).Select(entry => entry.Key));
+
+        RespondOk(logged, from: [Master]);
+        Client.ExpectNoMsg();
+        ExpectNoMsgAt(Replicas);
+
+        RespondOk(logged, from: [2]);
+        Assert.Equal(Outcome.Applied, ExpectResult(ResultKind.Done).Outcome);
+        Assert.Equal([commitSlot, Make.Key], AcceptBatch());
     }
 
     [Fact]
@@ -366,8 +403,8 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     private void StartCoordinator(int member) =>
         Start<CoordinatorActor>(member, node => Props.Create(() => new CoordinatorActor(node)));
 
-    private void Submit(Operation operation, int timeoutMs = 5000) =>
-        SendLocal(new ClientRequest(operation, timeoutMs, Client.Ref));
+    private void Submit(Operation operation, int timeoutMs = 5000, Key? key = null) =>
+        SendLocal(new ClientRequest(key ?? Make.Key, operation, timeoutMs, Client.Ref));
 
     private void AnnounceMasterAsOwner() =>
         SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, RecordVersion.None)]), Coordinators[Master]);
@@ -407,6 +444,19 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         );
         ExpectNoMsgAt(Replicas);
         return items[0];
+    }
+
+    // Accepts one batch of writes at every replica, and returns its keys.
+    private Key[] AcceptBatch()
+    {
+        Advance(milliseconds: 20); // The members outside the fastest quorum receive a batch after the accept delay.
+        var batches = Replicas.Select(replica => replica.ExpectMsg<ReplicaRequest>().Items).ToList();
+        foreach (var item in batches[Master])
+        {
+            Assert.Equal(ReplicaOperation.Accept, item.Operation);
+            RespondOk(item, from: [0, 1, 2, 3]);
+        }
+        return [.. batches[Master].Select(item => item.Key)];
     }
 
     private Request ExpectForwardedRequest(int at) => Assert.Single(Coordinators[at].ExpectMsg<RequestBatch>().Requests);
@@ -450,8 +500,8 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     /// <summary>A client request on the local node whose result is sent to a probe.</summary>
-    private sealed class ClientRequest(Operation operation, int timeoutMs, IActorRef client)
-        : PendingRequest(Make.Key, operation, timeoutMs)
+    private sealed class ClientRequest(Key key, Operation operation, int timeoutMs, IActorRef client)
+        : PendingRequest(key, operation, timeoutMs)
     {
         public override void Complete(in OperationResult result) => client.Tell(result, ActorRefs.NoSender);
     }

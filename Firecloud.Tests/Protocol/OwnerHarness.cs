@@ -28,7 +28,7 @@ internal sealed class ReplicaSet
                 AllowsBallotAbovePromise = true,
             }),
         ];
-        Acceptors = [.. Stores.Select(CreateAcceptor)];
+        Acceptors = [.. Stores.Select((store, member) => CreateAcceptor(configuration, store, member))];
     }
 
     public Configuration Configuration { get; }
@@ -46,12 +46,12 @@ internal sealed class ReplicaSet
 
     public void StoreUnaccepted(Record record, params int[] members) => StoreRecord(record, true, members);
 
-    private Acceptor CreateAcceptor(MemoryRecordStore store, int member)
+    public static Acceptor CreateAcceptor(Configuration configuration, MemoryRecordStore store, int member)
     {
-        var marks = new LogMarks(store, Configuration.Shards, new Random(member));
-        return new Acceptor(store, member, Configuration.Epoch)
+        var marks = new LogMarks(store, configuration.Shards, new Random(member));
+        return new Acceptor(store, member, configuration.Epoch)
         {
-            Placement = Configuration.Placement,
+            Placement = configuration.Placement,
             Marks = marks,
             OnAccepted = (key, record, _) => marks.OnStored(key, record),
         };
@@ -67,7 +67,18 @@ internal sealed class ReplicaSet
 /// <summary>A test harness for the proposer of one coordinator.</summary>
 internal class OwnerHarness
 {
-    public static readonly ProposerLimits Limits = new(1000, 1000, 1000, 500, 30, 0, 0);
+    /// <summary>The limits of a node with the default settings.</summary>
+    public static readonly ProposerLimits ProductionLimits = new(65_536, 100_000, 16_384, 500, 30, 2000, 5000)
+    {
+        HedgeAfterMs = 2,
+        AcceptDelayMs = 10,
+        HandOverTimeoutMs = 750,
+        MaxValueBytes = 1 << 20,
+        MaxMemoryBytes = 256 << 20,
+    };
+
+    /// <summary>The production limits without the delays that never end in a test that does not advance the clock.</summary>
+    public static readonly ProposerLimits Limits = ProductionLimits with { BlindWriteDelayMs = 0, TombstonePurgeDelayMs = 0 };
 
     private readonly List<ReplicaItem>[] _pendingItems;
 
@@ -94,13 +105,19 @@ internal class OwnerHarness
     /// <summary>Gets the ballot that <see cref="BecomeOwner"/> acquired.</summary>
     public Ballot Ballot { get; private set; }
 
+    /// <summary>Gets the number of keys that an owner has cached in addition to the log slots.</summary>
+    public int CachedKeyCount => Proposer.CachedKeyCount - Proposer.Context.Limits.LogSlots;
+
+    /// <summary>Returns limits whose cache holds the given number of keys in addition to the log slots.</summary>
+    public static ProposerLimits LimitsWithCache(int keys) => Limits with { MaxCachedKeys = keys + Limits.LogSlots };
+
     public Reply? ReplyTo(ulong number) => Replies.LastOrDefault(r => r.Id == Make.Id(number));
 
     /// <summary>
     /// Makes the proposer the shard owner by submitting a request that forces a takeover. The acquired ballot is higher than
-    /// <paramref name="above"/>.
+    /// <paramref name="above"/>. Only the members of <paramref name="quorum"/> promise it, or all members by default.
     /// </summary>
-    public OwnerHarness BecomeOwner(Ballot above = default)
+    public OwnerHarness BecomeOwner(Ballot above = default, int[]? quorum = null)
     {
         if (!above.IsNone)
             Proposer.ObserveBallot(0, above);
@@ -109,6 +126,8 @@ internal class OwnerHarness
         Assert.Equal(ReplyStatus.BallotMismatch, Replies[^1].Status);
         Ballot = Replies[^1].Ballot;
         Replies.Clear();
+        DeliverAll(item => item.Ballot == Ballot, quorum);
+        Assert.True(Proposer.GetOwner(0).IsOpen);
         return this;
     }
 
@@ -134,11 +153,16 @@ internal class OwnerHarness
 
     public IReadOnlyList<ReplicaItem> Flush()
     {
+        CompleteHandOvers();
         Proposer.Context.Log?.Advance();
         Proposer.Flush();
         var outbox = Proposer.Outbox;
+        ReplicaItem[] writes = [.. outbox.ToAll];
+        Proposer.Context.ContendedKeys.Extend(writes);
+        // The test decides when messages arrive, so no batch waits for an earlier one.
+        Proposer.Context.Calls.HedgedReads.Window.Clear();
         // The harness sends every read to all members, instead of trying a minimal quorum first.
-        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
+        ReplicaItem[] sent = [.. writes, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
         outbox.ToAll.Clear();
         for (var member = 0; member < _pendingItems.Length; member++)
         {
@@ -182,10 +206,14 @@ internal class OwnerHarness
             .Handle(new ReplicaRequest(Proposer.Context.Self, Replicas.Configuration.Epoch, Proposer.Context.Boot, items))!;
 
     /// <summary>Delivers all pending messages to all members until none is in flight.</summary>
-    public void DeliverAll()
+    public void DeliverAll() => DeliverAll(_ => true);
+
+    /// <summary>Delivers the matching messages to the given members, or to all members, until none is in flight.</summary>
+    public void DeliverAll(Func<ReplicaItem, bool> predicate, int[]? members = null)
     {
-        while (_pendingItems.Any(m => m.Count > 0))
-            Deliver([.. Enumerable.Range(0, _pendingItems.Length)]);
+        members ??= [.. Enumerable.Range(0, _pendingItems.Length)];
+        while (members.Any(member => PendingFor(member).Any(predicate)))
+            Array.ForEach(members, member => DeliverOnly(member, predicate));
     }
 
     public void DropPendingMessages()
@@ -200,5 +228,13 @@ internal class OwnerHarness
         Submit(number, operation);
         DeliverAll();
         return ReplyTo(number)!;
+    }
+
+    // Grants every claim without informing the previous owner, which therefore continues as if the claim had timed out.
+    private void CompleteHandOvers()
+    {
+        foreach (var (member, batch) in Proposer.Context.HandOvers.TakeMessages())
+            Proposer.OnHandOvers(new HandOverBatch(member, [], [.. batch.Claims.Select(claim => claim.Shard)]));
+        Proposer.ResumeHeldRequests();
     }
 }

@@ -31,7 +31,7 @@ internal sealed class VirtualTimeCluster
         _configuration = Make.Configuration(shards);
         var members = _configuration.Members.Count;
         Stores = [.. Enumerable.Range(0, members).Select(_ => new MemoryRecordStore(shards, members))];
-        _acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, _configuration.Epoch))];
+        _acceptors = [.. Stores.Select((s, i) => ReplicaSet.CreateAcceptor(_configuration, s, i))];
         var replicaLimits = ScannerHarness.Limits with
         {
             KeysPerRefresh = keysPerRefresh,
@@ -176,6 +176,8 @@ internal sealed class VirtualTimeCluster
             Send(from, to, () => _scanners[to].OnResponse(response));
         foreach (var (to, batch) in output.ToCoordinator)
             Send(from, to, () => Nodes[to].OnRequests(batch, new ReplyTarget(from), Member));
+        foreach (var (to, batch) in output.HandOvers)
+            Send(from, to, () => Nodes[to].OnHandOvers(batch));
         foreach (var (gateway, batch) in output.ToGateway.Where(g => g.Gateway.GetAddress<int>() < Nodes.Length))
             Send(from, gateway.GetAddress<int>(), () => Nodes[gateway.GetAddress<int>()].OnReplies(batch));
     }

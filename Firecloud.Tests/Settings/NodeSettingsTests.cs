@@ -6,6 +6,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
+using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;
@@ -15,6 +16,10 @@ public class NodeSettingsTests
     private const string ValidConfig = """
         firecloud { members = ["a:1", "b:2", "c:3", "d:4"], node = 1 }
         """;
+
+    [Fact]
+    public void Protocol_tests_use_the_default_limits_of_the_proposer() =>
+        Assert.Equal(OwnerHarness.ProductionLimits, Read("firecloud.advanced.coordinator.memory = 256 MiB").Proposer);
 
     [Fact]
     public void StorageSettings_follows_symbolic_links_to_the_data_directory()

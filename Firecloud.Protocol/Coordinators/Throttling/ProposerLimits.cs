@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Coordinators.Throttling;
 
 /// <summary>The capacity limits and timeouts of a coordinator's proposer.</summary>
@@ -44,28 +46,28 @@ internal sealed record ProposerLimits(
     /// Gets the minimum delay before a Prepare, Read or Confirm call is hedged, in milliseconds. A call is first sent to a
     /// minimal quorum, and hedging sends it to the remaining members. If the delay is 0, calls go to all members immediately.
     /// </summary>
-    public int HedgeAfterMs { get; init; }
+    public required int HedgeAfterMs { get; init; }
 
     /// <summary>
     /// Gets the minimum time between write batches to the members outside the fastest quorum, in milliseconds. If the interval is
     /// 0, every batch goes to all members immediately.
     /// </summary>
-    public int AcceptDelayMs { get; init; }
+    public required int AcceptDelayMs { get; init; }
 
     /// <summary>
     /// Gets the number of consecutive quorum reads that a node serves for a shard that it used to own before it takes the shard
     /// back. A value of 0 disables this behavior.
     /// </summary>
-    public int ReclaimAfterGets { get; init; }
+    public int ReclaimAfterGets { get; init; } = 16;
 
     /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
-    public int MaxDedupEntries { get; init; }
+    public int MaxDedupEntries { get; init; } = PackedDedupList.MaxEntries;
 
     /// <summary>Gets the number of slots in the commit log, which all members must agree on. With 0, there is no log.</summary>
-    public int LogSlots { get; init; }
+    public int LogSlots { get; init; } = Model.LogSlots.Count;
 
     /// <summary>Gets the maximum duration of a shard's hand-over, in milliseconds. With 0, a takeover never waits.</summary>
-    public int HandOverTimeoutMs { get; init; }
+    public required int HandOverTimeoutMs { get; init; }
 
     /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>
     public int ThrottleAfterMs { get; init; } = 500;
@@ -74,5 +76,5 @@ internal sealed record ProposerLimits(
     /// Gets the maximum number of unacknowledged batches. Reads and writes are counted separately. At the limit, further
     /// operations are queued and later sent as one batch.
     /// </summary>
-    public int MaxBatches { get; init; } = int.MaxValue;
+    public int MaxBatches { get; init; } = 1;
 }

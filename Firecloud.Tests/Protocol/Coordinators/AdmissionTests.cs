@@ -20,7 +20,7 @@ public class AdmissionTests
     private static readonly Requester Client = new("client", "10.0.0.9", IsTrusted: false);
     private static readonly CoordinatorLimits Limits = new(
         GatewayHarness.Limits,
-        OwnerHarness.Limits,
+        OwnerHarness.ProductionLimits,
         MaxGateways: 100,
         FrameSize: 48 * 1024
     );
@@ -329,8 +329,10 @@ public class AdmissionTests
         {
             replies.AddRange(output.ToGateway.SelectMany(g => g.Batch.Replies));
             ReplicaRequest[] requests = [.. output.ToReplicas.Select(r => r.Request)];
-            if (requests.Length == 0 && output.ToGateway.Count == 0)
+            if (requests.Length == 0 && output.ToGateway.Count == 0 && output.HandOvers.Length == 0)
                 return replies;
+            foreach (var (member, batch) in output.HandOvers)
+                node.OnHandOvers(new HandOverBatch(member, [], [.. batch.Claims.Select(claim => claim.Shard)]));
             foreach (var request in requests)
             {
                 foreach (var acceptor in _replicas.Acceptors)

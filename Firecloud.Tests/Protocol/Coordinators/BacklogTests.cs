@@ -1,7 +1,6 @@
 // Tests in virtual time that expiration and purging keep up with the writers. Small batches and a slow network limit expiration
 // to about 200 keys per second.
 using Firecloud.Protocol.Coordinators;
-using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
@@ -17,7 +16,13 @@ public class BacklogTests
 
     private static readonly CoordinatorLimits Limits = new(
         new GatewayLimits(16384, 1500, 20, 300),
-        new ProposerLimits(65536, 1000, 4096, 5000, 30, 0, 500),
+        OwnerHarness.Limits with
+        {
+            MaxCachedKeys = 1000,
+            MaxRetransmitBacklog = 4096,
+            RetransmitAfterMs = 5000,
+            TombstonePurgeDelayMs = 500,
+        },
         65536,
         48 << 10
     );

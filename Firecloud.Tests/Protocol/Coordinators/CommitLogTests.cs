@@ -409,13 +409,6 @@ public sealed class CommitLogTests
 
         public void DeliverLog(params int[] members) => DeliverAll(item => LogSlots.Contains(item.Key), members);
 
-        public void DeliverAll(Func<ReplicaItem, bool> predicate, int[]? members = null)
-        {
-            members ??= [0, 1, 2, 3];
-            while (members.Any(member => PendingFor(member).Any(predicate)))
-                Array.ForEach(members, member => DeliverOnly(member, predicate));
-        }
-
         // Completes all writes, and clears the log.
         public void Settle()
         {

@@ -15,7 +15,7 @@ public class CoordinatorTests
 {
     private static readonly CoordinatorLimits Limits = new(
         GatewayHarness.Limits,
-        OwnerHarness.Limits,
+        OwnerHarness.ProductionLimits,
         MaxGateways: 100,
         FrameSize: 48 * 1024
     );
@@ -213,7 +213,7 @@ public class CoordinatorTests
         const int Writes = 60;
         for (var seed = 1; seed <= 100; seed++)
         {
-            var cluster = new InMemoryCluster(seed, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+            var cluster = new InMemoryCluster(seed);
             var nodes = cluster.Nodes;
             for (var node = 1; node < 4 && cause == "return"; node++)
                 nodes[node].SetReachable([0, 1, 2, 3], warmingUp: [0]);
@@ -243,7 +243,7 @@ public class CoordinatorTests
     [Theory, InlineData(true), InlineData(false)]
     public void Claimant_stops_waiting_when_the_owner_is_suspected_or_the_timeout_expires(bool isSuspected)
     {
-        var node = CreateNode(0, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+        var node = CreateNode(0);
         node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
         node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         var claiming = node.Flush();
@@ -261,7 +261,7 @@ public class CoordinatorTests
     [Fact]
     public void Claimant_does_not_claim_again_after_a_competing_claim()
     {
-        var node = CreateNode(0, Limits with { Proposer = Limits.Proposer with { HandOverTimeoutMs = 750 } });
+        var node = CreateNode(0);
         node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
         node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         node.Flush();
@@ -303,8 +303,7 @@ public class CoordinatorTests
         const int Writes = 120;
         for (var seed = 1; seed <= 100; seed++)
         {
-            var limits = Limits.Proposer with { MaxDedupEntries = PackedDedupList.MaxEntries, BlindWriteDelayMs = 2000 };
-            var cluster = new InMemoryCluster(seed, Limits with { Proposer = limits });
+            var cluster = new InMemoryCluster(seed);
             for (var node = 1; node < 4; node++)
                 cluster.Run(node, Operation.Increment(1));
             List<PendingCall> calls = [];
@@ -323,8 +322,7 @@ public class CoordinatorTests
     [Theory, InlineData(false), InlineData(true)]
     public void Late_retry_on_a_hot_key_has_a_definite_result(bool isHandedOver)
     {
-        var limits = Limits.Proposer with { MaxDedupEntries = PackedDedupList.MaxEntries, HandOverTimeoutMs = 750 };
-        var cluster = new InMemoryCluster(1, Limits with { Proposer = limits with { BlindWriteDelayMs = 2000 } });
+        var cluster = new InMemoryCluster(1);
         for (var round = 0; round < 2; round++)
         {
             for (var i = 0; i < 8; i++)
@@ -417,8 +415,8 @@ public class CoordinatorTests
     [Fact]
     public void Put_submitted_at_the_shard_owner_goes_directly_to_the_replicas_without_forwarding()
     {
-        var node = CreateNode(0);
-        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        var node = CreateOwner();
+        node.Submit(new PendingCall(new Key("uncached"), Make.Put("v"), 5000));
         var output = node.Flush();
         Assert.Equal(ReplicaOperation.Accept, Assert.Single(Assert.Single(output.ToReplicas).Request.Items).Operation);
         Assert.Empty(output.ToCoordinator);
@@ -427,7 +425,7 @@ public class CoordinatorTests
     [Fact]
     public void Coordinator_sends_concurrent_puts_to_the_replicas_in_one_batch()
     {
-        var node = CreateNode(0);
+        var node = CreateOwner();
         for (var i = 0; i < 50; i++)
             node.Submit(new PendingCall(new Key($"k{i}"), Make.Put("v"), 5000));
         Assert.Equal(50, Assert.Single(node.Flush().ToReplicas).Request.Items.Count);
@@ -502,6 +500,13 @@ public class CoordinatorTests
         return node;
     }
 
+    private static Coordinator CreateOwner()
+    {
+        var cluster = new InMemoryCluster();
+        cluster.Run(0, Make.Put("first"));
+        return cluster.Nodes[0];
+    }
+
     private static RequestBatch Batch(ulong serial, params Request[] requests) => new(55, serial, requests);
 
     // Connects four coordinators and their replicas in memory. A nonzero seed randomizes the delivery order, but messages between
@@ -517,10 +522,10 @@ public class CoordinatorTests
 
         public Coordinator[] Nodes => _nodes;
 
-        public InMemoryCluster(int seed = 0, CoordinatorLimits? limits = null)
+        public InMemoryCluster(int seed = 0)
         {
             _random = seed == 0 ? null : new Random(seed);
-            _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i, limits))];
+            _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i))];
         }
 
         public OperationResult Run(int nodeIndex, Operation operation)

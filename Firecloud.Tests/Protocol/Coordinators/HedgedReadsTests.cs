@@ -3,7 +3,6 @@
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Coordinators.Quorums;
-using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
@@ -14,7 +13,6 @@ namespace Firecloud.Tests.Protocol.Coordinators;
 public class HedgedReadsTests
 {
     private static readonly MemberSet AllMembers = [0, 1, 2, 3];
-    private static readonly ProposerLimits Limits = OwnerHarness.Limits with { HedgeAfterMs = 2 };
 
     private readonly ReplicaSet _replicas = new();
 
@@ -41,7 +39,10 @@ public class HedgedReadsTests
         for (var i = 1ul; i <= 6; i++)
         {
             node.Submit(Make.Request(i, Operation.Get), LocalOrigin.Instance);
-            targets.Add(TakeReads(node).Members);
+            var (members, items) = TakeReads(node);
+            targets.Add(members);
+            foreach (var member in members)
+                DeliverResponse(node, member, items);
         }
         Assert.All(targets, m => Assert.Equal((true, 2), (m.Contains(0), m.Count)));
         Assert.Equal(3, targets.Distinct().Count());
@@ -150,7 +151,7 @@ public class HedgedReadsTests
 
     private Proposer CreateProposer(int self)
     {
-        var node = new Proposer(_replicas.Configuration, self, 100, Limits);
+        var node = new Proposer(_replicas.Configuration, self, 100, OwnerHarness.Limits);
         node.OnTick(1000);
         return node;
     }

@@ -27,7 +27,7 @@ public class MemoryBoundsTests
             Assert.Equal(ReplyStatus.Done, Write(i, 0, 1, 2, 3).Status);
         _owner.Flush();
         Assert.InRange(_owner.Proposer.Context.Cache.Bytes, MemoryLimit / 8, MemoryLimit / 4);
-        Assert.InRange(_owner.Proposer.CachedKeyCount, 10, 25);
+        Assert.InRange(_owner.CachedKeyCount, 10, 25);
         _owner.Proposer.StepDownAll();
         Assert.Equal(0, _owner.Proposer.Context.Cache.Bytes);
     }

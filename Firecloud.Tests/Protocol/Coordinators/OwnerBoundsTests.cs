@@ -12,16 +12,16 @@ public class OwnerBoundsTests
     [Fact]
     public void Owner_evicts_a_key_only_when_it_has_no_in_flight_operations()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 1 }).BecomeOwner();
+        var owner = new OwnerHarness(limits: OwnerHarness.LimitsWithCache(1)).BecomeOwner();
         for (var i = 1ul; i <= 6; i++)
             owner.Submit(i, i % 2 == 0 ? Make.Put("v") : Operation.Increment(1), new Key($"k{i}"));
         for (var i = 0; i < 10; i++)
             owner.Flush();
-        Assert.Equal(6, owner.Proposer.CachedKeyCount);
+        Assert.Equal(6, owner.CachedKeyCount);
         owner.DeliverAll();
         for (var i = 0; i < 10; i++)
             owner.Flush();
-        Assert.Equal(1, owner.Proposer.CachedKeyCount);
+        Assert.Equal(1, owner.CachedKeyCount);
         // The owner must send a Prepare to read an evicted key from the replicas again.
         var evicted = Enumerable
             .Range(1, 6)
@@ -36,14 +36,14 @@ public class OwnerBoundsTests
     [Fact]
     public void Keys_used_only_once_do_not_evict_frequently_used_keys()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 100 }).BecomeOwner();
+        var owner = new OwnerHarness(limits: OwnerHarness.LimitsWithCache(100)).BecomeOwner();
         var number = 0ul;
         for (var i = 0; i < 3000; i++)
         {
             Increment($"once {i}");
             Increment($"used {i % 50}");
         }
-        Assert.InRange(owner.Proposer.CachedKeyCount, 50, 100);
+        Assert.InRange(owner.CachedKeyCount, 50, 100);
         // Only 40 of the 50 frequently used keys must still be cached. The cache's eviction history uses randomly seeded hashes,
         // so collisions can evict a few of them.
         Assert.InRange(Enumerable.Range(0, 50).Count(i => Increment($"used {i}") == ReplicaOperation.Accept), 40, 50);
@@ -70,17 +70,17 @@ public class OwnerBoundsTests
             owner.DeliverAll();
             owner.Flush();
         }
-        Assert.InRange(owner.Proposer.CachedKeyCount, 2, 12);
+        Assert.InRange(owner.CachedKeyCount, 2, 12);
     }
 
     [Fact]
     public void Key_with_an_in_flight_Prepare_stays_in_the_cache()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 0 }).BecomeOwner();
+        var owner = new OwnerHarness(limits: OwnerHarness.LimitsWithCache(0)).BecomeOwner();
         owner.Submit(1, Operation.Increment(1));
         for (var i = 0; i < 5; i++)
             owner.Flush();
-        Assert.Equal(1, owner.Proposer.CachedKeyCount);
+        Assert.Equal(1, owner.CachedKeyCount);
         owner.DeliverAll();
         Assert.Equal(1, owner.ReplyTo(1)!.Number);
         Assert.Equal(2, owner.Run(2, Operation.Increment(1)).Number);
@@ -194,6 +194,7 @@ public class OwnerBoundsTests
         owner.Proposer.SetReachable([0, 1, 2, 3]);
         owner.Submit(6, Operation.Increment(1));
         Assert.Equal(ReplyStatus.BallotMismatch, owner.ReplyTo(6)!.Status);
+        owner.DeliverAll();
         var sent = owner.Submit(Make.Request(2, Make.Put("in flight"), Make.Ballot(1), attempt: 2));
         Assert.Equal(ReplicaOperation.Prepare, Assert.Single(sent).Operation);
         owner.DeliverAll();
@@ -303,7 +304,7 @@ public class OwnerBoundsTests
     [Fact]
     public void Owner_frees_the_memory_of_a_record_once_every_member_has_accepted_it()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 0 }).BecomeOwner();
+        var owner = new OwnerHarness(limits: OwnerHarness.LimitsWithCache(0)).BecomeOwner();
         var values = new List<WeakReference>();
         for (var i = 0; i < 50; i++)
             values.Add(Write(owner, i));

@@ -2,6 +2,7 @@
 // docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -67,6 +68,18 @@ public class OwnerExpiryTests
         // The new value has no expiration.
         owner.Proposer.Context.WallMs = long.MaxValue;
         Assert.Equal("w", Make.Text(owner.Run(4, Operation.Get).Value));
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public void Lock_reports_an_expiration_only_after_a_quorum_accepts_it(bool isSpeculative)
+    {
+        var owner = CreateOwner(ExpirationMs);
+        owner.Submit(2, TransactionStep.CreateLock(new(new(1, 1), Make.Version(1, 1), 1, 250), 1, isSpeculative));
+        owner.Deliver(0);
+        Assert.Null(owner.ReplyTo(2));
+        owner.Deliver(1);
+        var reply = owner.ReplyTo(2)!;
+        Assert.Equal((Outcome.Applied, null, isSpeculative), (reply.Outcome, reply.Value, reply.IsSpeculative));
     }
 
     [Fact]
@@ -309,7 +322,7 @@ public class OwnerExpiryTests
     public void Lease_expires_even_if_its_key_is_evicted_from_the_cache()
     {
         var lease = Operation.Put(Make.Bytes("v")) with { ExpiresAt = 5000, ExpiresFromNow = true, IsLease = true };
-        var owner = new OwnerHarness(_replicas, limits: OwnerHarness.Limits with { MaxCachedKeys = 1 }).BecomeOwner();
+        var owner = new OwnerHarness(_replicas, limits: OwnerHarness.LimitsWithCache(1)).BecomeOwner();
         var others = Enumerable.Range(0, 4).Select(i => new Key($"other {i}")).ToList();
         owner.Run(1, lease);
         var number = 2ul;
@@ -335,8 +348,9 @@ public class OwnerExpiryTests
         var replicas = new ReplicaSet();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
         old.Run(1, Operation.Get);
-        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.Limits with { MaxCachedKeys = cachedKeys }).BecomeOwner(
-            old.Ballot
+        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(cachedKeys)).BecomeOwner(
+            old.Ballot,
+            quorum: [0, 1]
         );
         old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
         next.Submit(2, Operation.Get, new Key("other"));
@@ -374,9 +388,10 @@ public class OwnerExpiryTests
     {
         var replicas = new ReplicaSet();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
-        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.Limits with { MaxCachedKeys = 0 }).BecomeOwner(old.Ballot);
+        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(0));
         old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
         old.Run(1, TakeLock("A"));
+        next.BecomeOwner(old.Ballot);
         for (var second = 0ul; second <= 10; second++)
         {
             next.Proposer.OnTick((long)second * 1000);
@@ -384,7 +399,7 @@ public class OwnerExpiryTests
             next.Submit(Make.Request(10 + second, TakeLock("B"), old.Ballot, attempt: 2, floor));
             next.DeliverAll();
             Assert.Equal(second < 10 ? Outcome.NotMatched : Outcome.Applied, next.ReplyTo(10 + second)!.Outcome);
-            Assert.Equal(0, next.Proposer.CachedKeyCount);
+            Assert.Equal(0, next.CachedKeyCount);
         }
     }
 

@@ -25,7 +25,15 @@ public sealed class OwnerLockTests
     public void Unlocking_a_key_serves_plain_requests_in_arrival_order_and_then_the_oldest_waiting_transaction()
     {
         _owner.Run(1, Lock(Holder));
-        Operation[] waiting = [Lock(50), Get, Lock(20), Make.Put("put"), Get, Lock(70, TransactionStep.AlwaysWaits)];
+        Operation[] waiting =
+        [
+            Lock(50),
+            Get,
+            Lock(20),
+            Make.Put("put"),
+            Get,
+            Lock(70, waitPriority: TransactionStep.AlwaysWaits),
+        ];
         for (var i = 0; i < waiting.Length; i++)
             Assert.Equal(ReplyStatus.Waiting, _owner.Run(2 + (ulong)i, waiting[i]).Status);
 
@@ -42,20 +50,22 @@ public sealed class OwnerLockTests
         );
     }
 
-    [Theory, InlineData(Holder), InlineData(Holder + 1)]
-    public void Owner_reports_a_conflict_to_a_transaction_that_is_not_older_than_the_lock_holder(int priority)
+    [Theory]
+    [InlineData(Holder, false), InlineData(Holder + 1, false), InlineData(Holder, true), InlineData(Holder + 1, true)]
+    public void Owner_reports_a_conflict_to_a_transaction_that_is_not_older_than_the_lock_holder(int priority, bool isSpeculative)
     {
-        _owner.Run(1, Lock(Holder));
+        _owner.Run(1, Lock(Holder, isSpeculative));
 
         Assert.Equal(Outcome.Conflict, _owner.Run(2, Lock(priority)).Outcome);
-        Assert.Equal(Outcome.Conflict, _owner.Run(3, TransactionStep.CreatePeek(priority)).Outcome);
+        Assert.Equal(Outcome.Conflict, _owner.Run(3, Lock(Holder + 2, isSpeculative: true, waitPriority: priority)).Outcome);
+        Assert.Equal(Outcome.Conflict, _owner.Run(4, TransactionStep.CreatePeek(priority, isSpeculative)).Outcome);
     }
 
-    [Fact]
-    public void Owner_reports_an_overdue_lock_and_refuses_a_request_as_busy_after_one_second()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Owner_reports_an_overdue_lock_and_refuses_a_request_as_busy_after_one_second(bool isSpeculative)
     {
-        _owner.Run(1, Lock(Holder));
-        _owner.Run(2, Get);
+        _owner.Run(1, Lock(Holder, isSpeculative));
+        _owner.Run(2, BlockedRead(isSpeculative));
         var overdue = _owner.Proposer.Context.LockWaits.Overdue;
 
         _owner.Proposer.OnTick(249);
@@ -73,15 +83,15 @@ public sealed class OwnerLockTests
         }
     }
 
-    [Fact]
-    public void Owner_refuses_a_request_as_busy_when_too_many_are_waiting()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Owner_refuses_a_request_as_busy_when_too_many_are_waiting(bool isSpeculative)
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
-        owner.Run(1, Lock(Holder));
+        owner.Run(1, Lock(Holder, isSpeculative));
 
         Assert.Equal(
             [.. Enumerable.Repeat(ReplyStatus.Waiting, 5), ReplyStatus.Busy],
-            Enumerable.Range(2, 6).Select(n => owner.Run((ulong)n, Get).Status)
+            Enumerable.Range(2, 6).Select(n => owner.Run((ulong)n, BlockedRead(isSpeculative)).Status)
         );
         Assert.Equal(ReplyStatus.Done, owner.Run(10, Finish(Holder, "v")).Status);
         Assert.True(owner.Proposer.Context.LockWaits.IsIdle);
@@ -170,14 +180,14 @@ public sealed class OwnerLockTests
         Assert.Equal(resolved, owner.Proposer.Context.LockWaits.Overdue.Count);
     }
 
-    [Fact]
-    public void Owner_refuses_a_request_as_busy_when_too_many_wait_for_its_key()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Owner_refuses_a_request_as_busy_when_too_many_wait_for_its_key(bool isSpeculative)
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 10_000 }).BecomeOwner();
-        owner.Run(1, Lock(Holder));
+        owner.Run(1, Lock(Holder, isSpeculative));
 
         for (var n = 0ul; n <= LockWaitTable.MaxWaitersPerKey; n++)
-            owner.Submit(2 + n, Get);
+            owner.Submit(2 + n, BlockedRead(isSpeculative));
 
         Assert.Equal([ReplyStatus.Waiting, ReplyStatus.Busy], owner.Replies.TakeLast(2).Select(reply => reply.Status));
     }
@@ -195,10 +205,10 @@ public sealed class OwnerLockTests
         Assert.Equal(892, _owner.Replies.Count(reply => reply.Status == ReplyStatus.Busy));
     }
 
-    [Fact]
-    public void Owner_redirects_waiting_requests_when_it_loses_the_shard()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Owner_redirects_waiting_requests_when_it_loses_the_shard(bool isSpeculative)
     {
-        _owner.Run(1, Lock(Holder));
+        _owner.Run(1, Lock(Holder, isSpeculative));
         _owner.Run(2, Make.Put("v"));
 
         _owner.Proposer.StepDownAll();
@@ -334,9 +344,16 @@ public sealed class OwnerLockTests
         return reader.OnReadCompleted(Make.Key, _owner.Run(number, Get).ToResult(), 0);
     }
 
+    // A get does not wait for a lock in memory.
+    private static Operation BlockedRead(bool isSpeculative) => isSpeculative ? TransactionStep.WaitingPeek : Get;
+
     // The priority of a transaction also serves as its ID.
-    private static Operation Lock(int priority, long? waitPriority = null) =>
-        TransactionStep.CreateLock(new(new((UInt128)priority, 1), Make.Version(1, 1), priority, 250), waitPriority ?? priority);
+    private static Operation Lock(int priority, bool isSpeculative = false, long? waitPriority = null) =>
+        TransactionStep.CreateLock(
+            new(new((UInt128)priority, 1), Make.Version(1, 1), priority, 250),
+            waitPriority ?? priority,
+            isSpeculative
+        );
 
     private static Operation Finish(int priority, string? value) =>
         TransactionStep.CreateFinish(

@@ -75,7 +75,8 @@ public class OwnerReadTests
     public void Shard_owner_reads_an_uncached_key_by_sending_a_Prepare_with_its_current_ballot()
     {
         _owner.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
-        var owner = new OwnerHarness(_owner.Replicas).BecomeOwner(above: Make.Ballot(1, 3));
+        var owner = new OwnerHarness(_owner.Replicas).BecomeOwner(above: Make.Ballot(1, 3), quorum: [0, 1]);
+        owner.DropPendingMessages();
         Assert.Equal(ReplicaOperation.Prepare, Assert.Single(owner.Submit(2, Operation.Get)).Operation);
         owner.DeliverAll();
         Assert.Equal((ReplyStatus.Done, "v"), (owner.ReplyTo(2)!.Status, Make.Text(owner.ReplyTo(2)!.Value)));

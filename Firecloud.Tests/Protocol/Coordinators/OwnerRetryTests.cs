@@ -1,8 +1,10 @@
 // Tests how a coordinator ensures that a retried request is executed at most once. See at-most-once execution in
 // docs/internals/protocol.md.
 using Firecloud.Protocol.Coordinators.Shards;
+using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -10,6 +12,9 @@ namespace Firecloud.Tests.Protocol.Coordinators;
 
 public class OwnerRetryTests
 {
+    // The list of a contended key is not extended, so four writes evict an entry.
+    private static readonly ProposerLimits ShortDedupLists = OwnerHarness.Limits with { MaxDedupEntries = 0 };
+
     private readonly ReplicaSet _replicas = new();
 
     [Fact]
@@ -30,7 +35,7 @@ public class OwnerRetryTests
         var crashed = new OwnerHarness(_replicas, self: 1).BecomeOwner();
         var floor = crashed.Run(1, Operation.Increment(1)).Chosen;
         crashed.Run(2, Operation.Increment(1));
-        var limits = OwnerHarness.Limits with { BlindWriteDelayMs = 2000 };
+        var limits = ShortDedupLists with { BlindWriteDelayMs = 2000 };
         var owner = new OwnerHarness(_replicas, limits: limits).BecomeOwner(above: crashed.Ballot);
 
         // Request 2 was applied before the crash, and request 3 is retried again after its entry has been evicted.
@@ -87,7 +92,7 @@ public class OwnerRetryTests
     [Fact]
     public void Owner_deduplicates_a_first_attempt_that_arrives_after_its_retry()
     {
-        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        var owner = new OwnerHarness(_replicas, limits: ShortDedupLists).BecomeOwner();
         var floor = owner.Run(1, Operation.Increment(1)).VisibleVersion;
         owner.Submit(Make.Request(2, Operation.Increment(1), owner.Ballot, 2, floor, RequestMode.RequireHigherBallot));
         owner.DeliverAll();
@@ -155,6 +160,21 @@ public class OwnerRetryTests
         Assert.Equal(ReplyStatus.NotReady, owner.ReplyTo(1)!.Status);
         owner.Submit(Make.Request(2, Make.Put("v"), owner.Ballot, floor: new RecordVersion(new Ballot(2, 1, 0, 1), 1)));
         Assert.Equal(ReplyStatus.NotReady, owner.ReplyTo(2)!.Status);
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public void Retry_of_a_lock_request_returns_the_lock_of_its_first_attempt(bool isSpeculative)
+    {
+        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        var acquire = TransactionStep.CreateLock(new(new(1, 1), Make.Version(1, 1), 1, 250), 1, isSpeculative);
+        var version = owner.Run(1, acquire).AssignedVersion;
+        owner.Retry(1, acquire);
+        owner.DeliverAll();
+        var reply = owner.ReplyTo(1)!;
+        Assert.Equal(
+            (2, Outcome.Applied, version, isSpeculative),
+            (reply.Attempt, reply.Outcome, reply.AssignedVersion, reply.IsSpeculative)
+        );
     }
 
     [Fact]
@@ -233,7 +253,7 @@ public class OwnerRetryTests
     [Fact]
     public void Owner_replies_to_every_attempt_of_an_in_flight_write_once_the_write_is_chosen()
     {
-        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        var owner = new OwnerHarness(_replicas, limits: ShortDedupLists).BecomeOwner();
         var increment = Operation.Increment(1);
         owner.Submit(Make.Request(1, increment, owner.Ballot, attempt: 2));
         foreach (var i in new[] { 0, 1, 2, 3 })
@@ -302,7 +322,7 @@ public class OwnerRetryTests
     [Fact]
     public void Retry_returns_Unknown_after_four_other_writes_evict_its_deduplication_entry()
     {
-        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        var owner = new OwnerHarness(_replicas, limits: ShortDedupLists).BecomeOwner();
         owner.Run(1, Operation.Increment(1));
         for (var i = 2ul; i <= 4; i++)
             owner.Run(i, Operation.Increment(1));

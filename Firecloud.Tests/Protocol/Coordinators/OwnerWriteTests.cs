@@ -234,12 +234,12 @@ public class OwnerWriteTests
     [Fact]
     public void Repair_delivers_a_missed_write_even_if_it_is_older_than_a_purged_tombstone()
     {
-        var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.Limits with { MaxCachedKeys = 1 });
+        var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.LimitsWithCache(1));
         owner.Submit(3, Make.Put("w"), new Key("third"));
         owner.DeliverAll();
         for (var i = 0; i < 5; i++)
             owner.Flush();
-        Assert.Equal(1, owner.Proposer.CachedKeyCount);
+        Assert.Equal(1, owner.CachedKeyCount);
         owner.Proposer.OnTick(1000);
         owner.Flush();
         owner.DeliverAll();

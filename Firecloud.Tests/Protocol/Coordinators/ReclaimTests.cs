@@ -59,7 +59,7 @@ public class ReclaimTests
             node.DeliverOnly(1, i => i.Operation == ReplicaOperation.Read);
             Assert.Equal(ReplyStatus.Done, node.ReplyTo(number)?.Status);
         }
-        Assert.Equal(ReplicaOperation.Confirm, Assert.Single(node.PendingFor(1)).Operation);
+        Assert.True(node.Proposer.GetOwner(0) is { IsOwner: true, IsOpen: false });
     }
 
     [Fact]

@@ -2,7 +2,6 @@
 // of slow requests must not depose the shard owner.
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Quorums;
-using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -17,7 +16,7 @@ public class SteadyLoadTests
     // These limits match the defaults in reference.conf.
     private static readonly CoordinatorLimits Limits = new(
         new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1 },
-        new ProposerLimits(65536, 100_000, 16384, 500, 30, 2000, 5000) { MaxBatches = 1, AcceptDelayMs = 10 },
+        OwnerHarness.ProductionLimits,
         65536,
         48 << 10
     );
@@ -144,13 +143,17 @@ public class SteadyLoadTests
         var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 2000 };
         if (failedMember >= 0)
             nodes.FailMember(failedMember);
+        // The takeover adds two slow rounds, which exceed the timeout of the other calls.
+        const int TakeoverMs = 10_000;
+        var first = nodes.Call(1, new Key("first"), Make.Put("v"), TakeoverMs);
         var calls = new List<TimedCall>();
         for (var i = 0; i < 600; i++)
         {
-            nodes.RunUntil(i * 50);
+            nodes.RunUntil(TakeoverMs + (i * 50));
             calls.Add(nodes.Call(1 + i % 2, new Key($"k{i % 5}"), useBlindWrites ? Make.Put($"{i}") : Operation.Increment(1)));
         }
         nodes.RunUntil(60_000);
+        Assert.Equal(ResultKind.Done, first.Result.Kind);
         Assert.Equal(["600 Done"], calls.GroupBy(c => c.Result.Kind).Select(g => $"{g.Count()} {g.Key}"));
         Assert.Equal(1u, nodes.Stores[1].GetPromised(0).Round);
     }

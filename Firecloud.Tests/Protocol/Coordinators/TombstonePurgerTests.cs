@@ -55,13 +55,7 @@ public class TombstonePurgerTests
     [Fact]
     public void Tombstone_is_not_evicted_from_the_owner_cache_before_the_purge()
     {
-        var owner = new OwnerHarness(
-            limits: OwnerHarness.Limits with
-            {
-                TombstonePurgeDelayMs = 5000,
-                MaxCachedKeys = 5,
-            }
-        ).BecomeOwner();
+        var owner = new OwnerHarness(limits: OwnerHarness.LimitsWithCache(5) with { TombstonePurgeDelayMs = 5000 }).BecomeOwner();
         for (var i = 1ul; i <= 30; i++)
         {
             owner.Submit(i, i <= 5 ? Operation.Delete() : Make.Put("v"), new Key($"k{i}"));
@@ -69,7 +63,7 @@ public class TombstonePurgerTests
         }
         owner.Proposer.OnTick(5000);
         Assert.Equal(5, owner.Flush().Count(i => i.Operation == ReplicaOperation.Purge));
-        Assert.InRange(owner.Proposer.CachedKeyCount, 0, 5);
+        Assert.InRange(owner.CachedKeyCount, 0, 5);
     }
 
     [Fact]

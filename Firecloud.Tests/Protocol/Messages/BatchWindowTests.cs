@@ -105,7 +105,7 @@ public sealed class BatchWindowTests
     [Fact]
     public void Proposer_queues_new_reads_until_a_quorum_responds_to_the_in_flight_batch()
     {
-        var proposer = new Proposer(new ReplicaSet().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
+        var proposer = new Proposer(new ReplicaSet().Configuration, 0, 100, OwnerHarness.Limits);
         proposer.Submit(Make.Request(1, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
         var first = Assert.Single(TakeReadItems(proposer));
         proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
@@ -120,7 +120,7 @@ public sealed class BatchWindowTests
     [Fact]
     public void Proposer_sends_the_next_batch_when_a_response_arrives_even_if_its_request_was_aborted()
     {
-        var proposer = new Proposer(new ReplicaSet().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
+        var proposer = new OwnerHarness().BecomeOwner().Proposer;
         proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), LocalOrigin.Instance);
         var first = Assert.Single(TakeReadItems(proposer));
         proposer.ObserveBallot(0, Make.Ballot(9, node: 1));
@@ -159,7 +159,7 @@ public sealed class BatchWindowTests
     [Fact]
     public void Proposer_uses_separate_batch_windows_for_reads_and_writes()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxBatches = 1 }).BecomeOwner();
+        var owner = new OwnerHarness().BecomeOwner();
         var proposer = owner.Proposer;
         proposer.Submit(Make.Request(1, Make.Put("a"), owner.Ballot), LocalOrigin.Instance);
         Assert.Single(proposer.Outbox.TakeToAll(0));

@@ -24,6 +24,7 @@ public sealed class TransactionProtocolTests
     );
     private readonly TransactionContext _context;
     private SizeLimits _clientLimits = new(100, MaxValueBytes);
+    private bool _usesLog; // Otherwise, the client requests replicated locks.
 
     public TransactionProtocolTests()
     {
@@ -35,8 +36,14 @@ public sealed class TransactionProtocolTests
     private IEnumerable<TransactionCounters> Counters => _cluster.Nodes.Select(node => node.Proposer.Context.TransactionCounters);
 
     [Theory, InlineData(false, false), InlineData(false, true), InlineData(true, false), InlineData(true, true)]
-    public void Lock_abandoned_by_a_crashed_client_delays_a_request_by_less_than_a_second(bool hasCommitted, bool isPut)
+    [InlineData(false, true, true)] // A lock in memory does not delay gets, and its commit removes it.
+    public void Lock_abandoned_by_a_crashed_client_delays_a_request_by_less_than_a_second(
+        bool hasCommitted,
+        bool isPut,
+        bool usesLog = false
+    )
     {
+        _usesLog = usesLog;
         RunUntilClientStops(hasCommitted);
         var startMs = _cluster.NowMs;
 
@@ -133,12 +140,13 @@ public sealed class TransactionProtocolTests
         Assert.Equal([1], Call(Keys[0], Operation.Get).Value);
         _cluster.RunUntil(_cluster.NowMs + 1000);
 
-        Assert.Equal(Keys.Length + 1, _cluster.Nodes.Sum(node => node.Proposer.CachedKeyCount));
+        Assert.Equal(LogSlots.Count + Keys.Length + 1, _cluster.Nodes.Sum(node => node.Proposer.CachedKeyCount));
     }
 
-    [Fact]
-    public void Refused_transaction_leaves_no_tombstones_on_full_disks_while_a_member_is_down()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Refused_transaction_leaves_no_tombstones_on_full_disks_while_a_member_is_down(bool usesLog)
     {
+        _usesLog = usesLog;
         Key[] absent = [new("absent-1"), new("absent-2")];
         _cluster.FailMember(3);
         Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], ReserveBudget.AllUnlimited));
@@ -148,18 +156,21 @@ public sealed class TransactionProtocolTests
         Assert.Equal(ResultKind.Done, Run(Keys, Operation.Delete())?.Kind);
     }
 
-    [Theory, InlineData(false), InlineData(true)]
-    public void Abandoned_locks_are_resolved_although_the_reserve_has_no_budget(bool hasCommitted)
+    [Theory, InlineData(false), InlineData(true), InlineData(false, true)]
+    public void Abandoned_locks_are_resolved_although_the_reserve_has_no_budget(bool hasCommitted, bool usesLog = false)
     {
+        _usesLog = usesLog;
         RunUntilClientStops(hasCommitted);
         Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], new ReserveBudget[4]));
 
         Assert.All(ReadAll(), value => Assert.Equal(hasCommitted ? "new" : "old", value));
+        Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, TransactionStep.WaitingPeek).Kind));
     }
 
-    [Fact]
-    public void Full_disks_refuse_only_a_transaction_that_stores_values()
+    [Theory, InlineData(false), InlineData(true)]
+    public void Full_disks_refuse_only_a_transaction_that_stores_values(bool usesLog)
     {
+        _usesLog = usesLog;
         Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3], ReserveBudget.AllUnlimited));
 
         Assert.Equal(RefusalCode.DiskFull, Run(Keys, Make.Put("new"))?.Reason);
@@ -171,10 +182,16 @@ public sealed class TransactionProtocolTests
 
     [Theory]
     [InlineData(Transaction.MaxKeys + 1, 1, "the limit is 8192")]
-    [InlineData(3, MaxValueBytes, "the limit is 80000")]
-    [InlineData(1, MaxValueBytes + 1, "the limit is 40000")]
-    public void Transaction_is_refused_and_leaves_no_lock_when_it_exceeds_a_limit(int keys, int valueBytes, string message)
+    [InlineData(3, MaxValueBytes, "the limit is 80000"), InlineData(3, MaxValueBytes, "the limit is 80000", true)]
+    [InlineData(1, MaxValueBytes + 1, "the limit is 40000"), InlineData(1, MaxValueBytes + 1, "the limit is 40000", true)]
+    public void Transaction_is_refused_and_leaves_no_lock_when_it_exceeds_a_limit(
+        int keys,
+        int valueBytes,
+        string message,
+        bool usesLog = false
+    )
     {
+        _usesLog = usesLog;
         var result = Run([.. Enumerable.Range(0, keys).Select(i => new Key($"{i}"))], Operation.Put(new byte[valueBytes]));
 
         Assert.Equal(RefusalCode.BadRequest, result?.Reason);
@@ -208,6 +225,7 @@ public sealed class TransactionProtocolTests
     [Fact]
     public void Cluster_keeps_serving_after_random_and_corrupted_transaction_steps()
     {
+        _usesLog = true;
         var (random, codec, serial) = (new Random(1), new Codec(4, Shards), 0ul);
         for (var i = 0; i < 4000; i++)
         {
@@ -267,8 +285,11 @@ public sealed class TransactionProtocolTests
 
     private List<string?> ReadAll() => [.. Keys.Select(key => Make.Text(Call(key, Operation.Get).Value))];
 
-    private void RunUntilClientStops(bool hasCommitted) =>
-        Run(Keys, Make.Put("new"), hasCommitted ? OperationKind.Finish : OperationKind.CompareVersionAndSet);
+    private void RunUntilClientStops(bool hasCommitted)
+    {
+        var commit = _usesLog ? OperationKind.Commit : OperationKind.CompareVersionAndSet;
+        Run(Keys, Make.Put("new"), hasCommitted ? OperationKind.Finish : commit);
+    }
 
     // Runs the operation on every key in one transaction. The client stops before it sends an operation of the given kind.
     private OperationResult? Run(Key[] keys, Operation operation, OperationKind? stopBefore = null)
@@ -291,6 +312,8 @@ public sealed class TransactionProtocolTests
 
     private OperationResult Call(Key key, Operation operation, int node = 1)
     {
+        if (!_usesLog && operation.Step is { IsSpeculative: true } step)
+            operation = operation with { Step = step with { IsSpeculative = false } };
         var call = _cluster.Call(node, key, operation);
         while (call.CompletedAtMs < 0)
             _cluster.RunUntil(_cluster.NowMs + 1);
