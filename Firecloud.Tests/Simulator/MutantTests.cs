@@ -34,7 +34,7 @@ public sealed class MutantTests
     {
         var mutant = Mutant.GetByName(name);
         foreach (var result in mutant.ScriptNames.Select(mutant.RunScript))
-            Assert.True(result.Failure == FailureKind.NotLinearizable, result.Report());
+            Assert.True(result.Failure == mutant.ScriptFailure, result.Report());
         if (mutant.NeedsSeed)
             Assert.True(
                 MutantSeeds.Find(mutant).HasValue,

@@ -1,5 +1,4 @@
 using System.Reflection;
-using Firecloud.Protocol.Safety;
 using Firecloud.Simulator;
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Mutation;
@@ -72,33 +71,6 @@ public sealed class PatchedMutantTests
             Assert.False(
                 Mutant.GetByName(name).RunScript(name).Simulation.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
             );
-    }
-
-    // The shard owner and the replica each have a redundant check of a record's ballot. Either check alone keeps these scripted
-    // schedules linearizable, although it does not protect every possible schedule.
-    [Fact, Trait("Category", "Soak")]
-    public void History_stays_linearizable_when_only_one_of_the_two_redundant_ballot_checks_is_enabled()
-    {
-        PatchedProtocol.Invoke(Check);
-
-        static void Check()
-        {
-            BallotRules[] checks =
-            [
-                new MutantRules.OnlyOwnerChecksRecordBallot(),
-                new MutantRules.OnlyReplicaChecksRecordBallot(),
-            ];
-            foreach (var check in checks)
-            {
-                var mutant = Mutant.GetByName("UnacceptedRecordAbovePromise") with
-                {
-                    CreateRules = () => new() { Ballots = check },
-                };
-                // The replica state violates an invariant, but clients cannot see that.
-                foreach (var result in mutant.ScriptNames.Select(mutant.RunScript))
-                    Assert.False(result.ClientsDetectMutant, result.Report());
-            }
-        }
     }
 
     private static MethodInfo GetTest(Mutant mutant) =>

@@ -52,24 +52,6 @@ internal static class MutantRules
         public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
     }
 
-    /// <summary>
-    /// Lets repair store a record without raising the promised ballot, and disables the replica's check of the record's ballot.
-    /// The only remaining safeguard is that an owner steps down when it sees a record with a higher ballot than its own.
-    /// </summary>
-    internal sealed class OnlyOwnerChecksRecordBallot : CopyWithoutPromise
-    {
-        public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
-    }
-
-    /// <summary>
-    /// Lets repair store a record without raising the promised ballot, and disables the owner's check of the record's ballot. The
-    /// only remaining safeguard is that a replica rejects an Accept whose ballot is lower than that of the stored record.
-    /// </summary>
-    internal sealed class OnlyReplicaChecksRecordBallot : CopyWithoutPromise
-    {
-        public override bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => false;
-    }
-
     internal sealed class PrepareWithoutPromise : BallotRules
     {
         public override bool MakesPromise(ReplicaOperation operation) =>

@@ -163,6 +163,9 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// <summary>Gets a description of the bug that this mutant's source patches introduce.</summary>
     public string? Description { get; init; }
 
+    /// <summary>Gets the failure that the scripted schedules of this mutant must cause.</summary>
+    public FailureKind ScriptFailure { get; init; } = FailureKind.NotLinearizable;
+
     /// <summary>Gets the name of the test that detects this mutant if the simulator cannot.</summary>
     public string? UnitTest { get; init; }
 

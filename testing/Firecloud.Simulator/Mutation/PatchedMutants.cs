@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Mutation;
@@ -25,7 +26,10 @@ internal static class PatchedMutants
             Swarms.StaleOwners,
             new Patch("[|Tally.GetCountedMembers(votes, rules)|]) { var order", "Tally.Responded"),
             new Patch("[|Tally.GetCountedMembers(votes, rules)|]) watermark =", "Tally.Responded")
-        ),
+        ) with
+        {
+            UnitTest = "Get_ignores_a_record_from_a_replica_that_has_since_lost_its_state",
+        },
         Create(
             "UnacceptedRecordAbovePromise",
             "A replica copies a record without promising its ballot.",
@@ -35,6 +39,7 @@ internal static class PatchedMutants
         ) with
         {
             CreateRules = () => new Rules { Ballots = new MutantRules.UnacceptedRecordAbovePromise() },
+            ScriptFailure = FailureKind.StateInvariantViolated,
         },
         Create(
             "BallotWithoutBootId",

@@ -32,7 +32,15 @@ internal sealed class Script
             Clients = 1,
             MaxClockSkewMs = ClockSkew,
             AntiEntropyIntervalMs = 100,
-            Proposer = new(1000, 1000, 100, 100, 20, 0, 0),
+            // A script decides when each packet arrives, so the coordinators delay nothing.
+            Proposer = new(1000, 1000, 100, 100, 20, 0, 0)
+            {
+                HedgeAfterMs = 0,
+                AcceptDelayMs = 0,
+                HandOverTimeoutMs = 0,
+                MaxBatches = int.MaxValue,
+                MaxDedupEntries = 0, // A few writes then evict a deduplication entry.
+            },
         };
         options = options with { Gateway = options.Gateway with { WindowBytes = windowBytes } };
         Simulation = new Simulation(1, options, rules);
@@ -180,6 +188,18 @@ internal sealed class Script
         Deliver(node, new RequestBatch(ClientNumber, ++_serial, [request]));
         Deliver(p => p.To == Client);
         return LastBallot;
+    }
+
+    /// <summary>Completes a takeover with the given replicas. The other replicas do not learn of the new ballot.</summary>
+    public void OpenShard(int node, int[] replicas)
+    {
+        var earlier = TakeAll(_ => true);
+        GetBallot(node);
+        Deliver(p => p.IsResponse() || replicas.Contains(p.To));
+        Drop(_ => true);
+        _pendingPackets.AddRange(earlier);
+        if (!Simulation.Nodes[node].Coordinator!.Proposer.GetOwner(0).IsOpen)
+            throw new InvalidOperationException($"Node {node} did not complete its takeover.");
     }
 
     public void DeliverAll() => Deliver(_ => true);

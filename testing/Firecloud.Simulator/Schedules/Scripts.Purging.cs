@@ -6,32 +6,19 @@ namespace Firecloud.Simulator.Schedules;
 
 internal static partial class Scripts
 {
-    // Node 1 promises a ballot, loses its state and runs the recovery protocol. The other nodes must register node 1's new
-    // incarnation. Otherwise, the promise that node 1 has forgotten still counts towards a quorum.
-    private static void PromiseLostInRecoveryProtocol(Script s)
-    {
-        s.Call(3, GetAndPut(101));
-        s.DeliverAll();
-        s.At(2).ObserveBallot(s.At(0).Promised);
-        s.Call(2, GetAndPut(202)); // Node 2 sends a Prepare that only node 1 receives.
-        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To == 1) || (p.IsResponse() && p.From == 1));
-        s.At(1).LoseState();
-        s.Deliver(PacketFilters.IsRecoveryMessage);
-        s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
-        s.Deliver(p =>
-            (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4
-        );
-        s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
-        s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));
-        s.DeliverAll();
-        s.Read(0);
-        s.DeliverAll();
-    }
+    // The other nodes must register node 1's new incarnation during its recovery. Otherwise, the vote that node 1 has forgotten
+    // still counts towards a quorum.
+    private static void VoteLostInRecoveryProtocol(Script s) => LoseVote(s, () =>
+        {
+            s.At(1).LoseState();
+            s.Deliver(PacketFilters.IsRecoveryMessage);
+        });
 
     // A key is written and deleted, and its tombstone is purged. Node 1 then loses its state and recovers. Finally, node 1
     // receives a delayed Accept for the original write, which must not restore the key.
     private static void LatePutAfterRecovery(Script s)
     {
+        s.OpenShard(3, replicas: [0, 1, 2, 3]);
         s.Call(3, Put(101));
         s.Deliver(p => p.To != 1);
         var late = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
@@ -49,6 +36,7 @@ internal static partial class Scripts
     // version is lower than that of the purged tombstone.
     private static void LatePutAfterPurge(Script s)
     {
+        s.OpenShard(3, replicas: [0, 1, 2, 3]);
         s.Call(3, Put(101));
         s.Deliver(p => p.To != 1);
         var late = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
@@ -63,6 +51,7 @@ internal static partial class Scripts
     // A delayed read repair reaches node 1 after the key's tombstone was purged.
     private static void LateRepair(Script s)
     {
+        s.OpenShard(3, replicas: [0, 1, 2, 3]);
         s.Call(3, Put(101));
         s.Drop(p => p.To == 1);
         s.DeliverAll();
@@ -82,6 +71,7 @@ internal static partial class Scripts
     // tombstone.
     private static void TwoWritesBelowPurgeWatermark(Script s)
     {
+        s.OpenShard(3, replicas: [0, 1, 2, 3]);
         s.Call(3, Put(101));
         var first = s.TakeAll(p => p.IsRequest(ReplicaOperation.Accept));
         s.Call(3, GetAndPut(202));
@@ -101,6 +91,7 @@ internal static partial class Scripts
     // tombstone is purged. Node 1 must reject both delayed requests, because their versions are lower than the tombstone's.
     private static void TwoChosenWritesBelowPurgeWatermark(Script s)
     {
+        s.OpenShard(3, replicas: [0, 1, 2, 3]);
         s.Call(3, Put(101));
         s.Deliver(p => p.To != 1);
         var first = s.Take(p => p.IsRequest(ReplicaOperation.Accept));

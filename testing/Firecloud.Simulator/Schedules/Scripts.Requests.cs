@@ -169,15 +169,13 @@ internal static partial class Scripts
     // 1, whose next ballot would be lower than node 3's.
     private static void RetryUnderALowerBallot(Script s)
     {
-        s.Call(3, Operation.Get, key: 1);
-        s.Drop(_ => true);
         var ballot = s.GetBallot(3);
         var put = s.StartDelayedCall(Put(202));
         s.DeliverAttempt(put, 1, attempt: 2, ballot);
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
         s.Call(1, Put(303));
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
-        s.Drop(_ => true);
+        s.Drop(p => p.From != 3); // Node 3's takeover stays in transit.
         s.DeliverAttempt(put, 3, attempt: 1, ballot);
         s.DeliverAll();
         s.Read(0);

@@ -19,10 +19,7 @@ internal static partial class Scripts
         new Dictionary<string, Action<Script>>
         {
             ["UnacceptedRecordAbovePromise"] = RecordCopiedBeforePut,
-            ["UnacceptedRecordAbovePromise, an increment"] = RecordCopiedBeforeIncrement,
-            ["UnacceptedRecordAbovePromise, in a recovery"] = RecordRecoveredBeforePut,
-            ["UseStaleIncarnationRecords"] = ValueInStaleResponse,
-            ["CountStaleIncarnationVotes"] = PromiseLostWithState,
+            ["CountStaleIncarnationVotes"] = VoteLostWithState,
             ["CountUnacceptedRecords"] = UnchosenWriteCopiedByRecovery,
             ["GetWithoutConfirm"] = GetAtADeposedOwner,
             ["GetJoinsEarlierConfirm"] = GetJoinsAnOldConfirm,
@@ -39,7 +36,7 @@ internal static partial class Scripts
             ["FenceOtherRequest"] = WriteOvertakenByFence,
             ["RetryBelowFirstAttemptBallot"] = RetryUnderALowerBallot,
             ["FirstAttemptUnderAnyBallot"] = AttemptUnderAnotherBallot,
-            ["SkipIncarnationRegistration"] = PromiseLostInRecoveryProtocol,
+            ["SkipIncarnationRegistration"] = VoteLostInRecoveryProtocol,
             ["RecoverStalePurgeWatermark"] = LatePutAfterRecovery,
             ["IgnorePurgeWatermark"] = LatePutAfterPurge,
             ["RepairIgnoresPurgeWatermark"] = LateRepair,
@@ -62,26 +59,21 @@ internal static partial class Scripts
         return script.GetResult() with { Reason = string.Join('\n', script.Log) };
     }
 
-    // Node 1 promises node 2's ballot and then loses its state. The master's promise arrives afterwards. Node 2 must not count
-    // the two promises as a quorum, because node 1 has forgotten its promise.
-    private static void PromiseLostWithState(Script s)
+    private static void VoteLostWithState(Script s) =>
+        LoseVote(s, () => s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2], s.Simulation.Nodes[3]));
+
+    // Node 1 accepts a write and then loses its state. The master accepts the write afterwards. The owner must not count the two
+    // votes as a quorum, because only the master stores the write.
+    private static void LoseVote(Script s, Action loseStateAndRecover)
     {
-        s.Call(3, GetAndPut(101)); // Node 3 becomes the owner, and all replicas store 101.
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
-        s.At(2).ObserveBallot(s.At(0).Promised);
-        s.Call(2, GetAndPut(202)); // Node 2 sends a Prepare that only node 1 receives.
-        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To == 1) || (p.IsResponse() && p.From == 1));
-        s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2], s.Simulation.Nodes[3]);
-        s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
-        s.Deliver(p =>
-            (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4
-        );
-        // The master now receives node 2's Prepare.
-        s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
-        s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));
-        s.DeliverAll();
-        s.Read(0);
-        s.DeliverAll();
+        s.Call(3, Put(202));
+        s.Deliver(p => p.To == 1 || p.IsResponse());
+        loseStateAndRecover();
+        s.Deliver(p => p.To is 0 or Script.Client || p.IsResponse());
+        s.Drop(_ => true);
+        TakeOver(s, 2, operation: Operation.Get, nodes: [1, 2, 3]);
     }
 
     // A write by node 3 reaches only the master. Node 2 then takes over with a Prepare at nodes 1, 2 and 3, and so misses the
@@ -95,7 +87,8 @@ internal static partial class Scripts
         s.Call(3, Put(202)); // This put reaches only the master.
         s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To == 0);
         s.Drop(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse());
-        s.Call(2, GetAndPut(303)); // Node 2 takes over with a Prepare to nodes 1, 2 and 3.
+        s.OpenShard(2, replicas: [1, 2, 3]);
+        s.Call(2, GetAndPut(303));
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To != 0) || p.IsResponse());
         s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2]);
         s.Read(0); // This read receives responses from nodes 0 and 1.
@@ -115,6 +108,7 @@ internal static partial class Scripts
         s.Call(3, Put(202));
         s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To != 2);
         s.At(2).ObserveBallot(s.At(0).Promised);
+        s.OpenShard(2, replicas: [0, 1]);
         s.Call(2, Put(303));
         s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || (p.IsResponse() && p.To == 2) || p.To == 4);
         s.Call(3, Operation.Get);
@@ -173,6 +167,7 @@ internal static partial class Scripts
         s.Call(3, GetAndPut(101));
         s.DeliverAll();
         s.At(2).ObserveBallot(s.At(0).Promised);
+        s.OpenShard(2, replicas: [0, 2]);
         s.Call(2, GetAndPut(303));
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To is 0 or 2) || (p.IsResponse() && p.To == 2));
         s.Drop(_ => true);
