@@ -24,16 +24,17 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // A transaction gets one additional timeout period for each multiple of this many keys.
     private const int KeysPerTimeout = 4096;
 
-    // The maximum number of compare-and-set attempts for a single-key group. The group then locks the key, which avoids
-    // starvation because locks are granted oldest first.
-    private const int MaxOptimisticAttempts = 12;
-
     // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations, the host
     // therefore reads undeclared keys on demand.
     private const int MaxEvaluationsWithoutHints = 3;
 
     // The queueing timeout multiplier for pipelines that span cells. One failed cell can make two transactions time out first.
     private const int TimeoutsAcrossCells = 3;
+
+    private static readonly Operation SpeculativePeek = TransactionStep.CreatePeek(
+        TransactionStep.AlwaysWaits,
+        isSpeculative: true
+    );
 
     private readonly List<Pipeline> _pipelines = [];
     private int _maxCommands = MaxCommands;
@@ -83,7 +84,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         while (TakeBatch())
         {
             var keys = Workspace.GetKeys(_batch.Exists(entry => entry.Command.MayUseAnyKey));
-            if (keys is [var only] && !_batch.Exists(entry => NeedsTransaction(entry.Command)))
+            if (keys is [{ MayWrite: true } only] && !_batch.Exists(entry => NeedsTransaction(entry.Command)))
             {
                 foreach (var phase in RunOnOneKey(only))
                     yield return phase;
@@ -156,62 +157,36 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return true;
     }
 
-    // Commits a single-key batch with a compare-and-set instead of a lock. Leaves _result null if a full transaction is needed.
+    // Tries to commit with a compare-and-set, which writes one record instead of the three of a logged commit. Leaves _result
+    // null if a transaction is needed.
     private IEnumerable<Phase> RunOnOneKey(TransactionKey key)
     {
-        var deadlineMs = context.NowMs + timeoutMs;
-        var state = default(OperationResult);
-        var wallOffsetMs = 0L;
-        var uncertaintyMs = 0L;
-        for (var attempt = 0; attempt < MaxOptimisticAttempts && context.NowMs < deadlineMs; attempt++)
+        var read = new Phase([(key.Key, SpeculativePeek)], timeoutMs) { Filter = Workspace.Filter };
+        yield return read;
+        _result = read.IsDone ? null : read.Results[0];
+        if (_result is not null || Workspace.ReadFailure is not null)
+            yield break;
+        key.Reset(read.Results[0]);
+        foreach (var phase in Evaluate([key], isValidated: !key.Read.IsSpeculative))
+            yield return phase;
+        // An absent key has no version, so a compare-and-set can neither detect nor record that it briefly existed.
+        var needsVersion = Workspace.WatchesAbsentKey || key.Changes is { HasChanges: true, StaysAbsent: true };
+        if (_mustRunAlone || needsVersion || Workspace.HasGuesses || Publishers.Any())
+            yield break;
+        if (Workspace.NeedsLock)
+            yield break;
+        if (!key.HasChanges && !key.Read.IsSpeculative)
         {
-            if (!state.ValueKnown)
-            {
-                var read = new Phase([(key.Key, TransactionStep.WaitingPeek)], timeoutMs) { Filter = Workspace.Filter };
-                yield return read;
-                state = read.Results[0];
-                wallOffsetMs = state.OwnerWallMs - context.NowMs;
-                uncertaintyMs = state.ClockUncertaintyMs;
-            }
-            else
-            {
-                // Estimate the shard owner's wall-clock time, because a failed compare-and-set does not return it.
-                state = state with { OwnerWallMs = context.NowMs + wallOffsetMs, ClockUncertaintyMs = uncertaintyMs };
-            }
-            _result = state.Kind == ResultKind.Done ? Workspace.ReadFailure : state;
-            if (_result is not null)
-                yield break;
-            key.Reset(state);
-            foreach (var phase in Evaluate([key], isValidated: true))
-                yield return phase;
-            if (_mustRunAlone)
-                yield break;
-            // Fall back to a transaction if an absent key is watched, or is created and deleted again. Such a key has no version,
-            // so a compare-and-set can neither detect nor record that it briefly existed.
-            var staysAbsent = key.Changes is { HasChanges: true, StaysAbsent: true };
-            var needsTransaction = Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any();
-            if (needsTransaction)
-                yield break;
-            if (Workspace.NeedsLock)
-                yield break;
-            if (key.Changes.CommitOperation is not { } commit)
-            {
-                _result = OperationResult.Applied;
-                yield break;
-            }
-            var write = new Phase([(key.Key, commit)], timeoutMs) { Filter = Workspace.Filter };
-            yield return write;
-            state = write.Results[0];
-            if (state is { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
-                continue;
-            key.SetNewVersion(state.Version);
-            // A write that was executed but not applied has exceeded the shard owner's size limit, which may be lower than this
-            // node's.
-            _result = state is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }
-                ? OperationResult.Refused(RefusalCode.BadRequest, "The value exceeds firecloud.limits.value at the key's owner.")
-                : state;
+            _result = OperationResult.Applied;
             yield break;
         }
+        var operation = key.Changes.CommitOperation ?? TransactionStep.CreateCheck(key.Read.Chosen);
+        var commit = new Phase([(key.Key, operation)], timeoutMs) { Filter = Workspace.Filter };
+        yield return commit;
+        if (commit.Results[0] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })
+            yield break;
+        key.SetNewVersion(commit.Results[0].Version);
+        _result = commit.Results[0];
     }
 
     private IEnumerable<Phase> RunTransaction(TransactionKey[] keys, Action<IEnumerator<Phase>> finish)

@@ -300,8 +300,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         if (!HasFailed)
             SelectMode();
         var defersValidation = Mode == CommitMode.Log && !transaction.NeedsSnapshot;
-        // A transaction on one key takes effect at its replicated lock, and so needs no check.
-        if (!HasFailed && !defersValidation && all is not [{ MayBeLocked: true, Read.IsSpeculative: false }])
+        // A transaction on one key takes effect at its confirmed read or replicated lock, and so needs no check.
+        if (!HasFailed && !defersValidation && all is not [{ Read.IsSpeculative: false }])
         {
             foreach (var phase in Check(all))
                 yield return phase;
@@ -334,7 +334,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {
-        var isSpeculative = MaySpeculate;
+        // A lone read is confirmed immediately, which saves the request for its check.
+        var isSpeculative = MaySpeculate && Keys is not [{ NeedsLock: false }];
         var peek = TransactionStep.CreatePeek(waitPriority, isSpeculative);
         var locks = Parts.ConvertAll(part =>
             part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority, isSpeculative)

@@ -1,8 +1,3 @@
-// A transaction on a single key uses optimistic concurrency. The operations are evaluated locally against a previously read
-// value, and the result is written in one update that is conditional on the version that was read. If the version has changed,
-// the failed update returns the current value and the caller evaluates the operations again.
-//
-// The shard owner therefore needs no transaction support, and other clients see either all of the effects or none.
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
@@ -18,10 +13,7 @@ internal sealed class KeyTransaction
     private ExpiryRule _expiry = ExpiryRule.Keep;
     private Operation _expiryOperation = Operation.Get;
 
-    /// <param name="initial">
-    /// The current state of the key, including its value and expiration. This is the result of a get or of a
-    /// <see cref="CommitOperation"/> whose condition failed.
-    /// </param>
+    /// <param name="initial">The state of the key as it was read, including its value and expiration.</param>
     public KeyTransaction(in OperationResult initial)
     {
         _initial = initial;
@@ -54,10 +46,7 @@ internal sealed class KeyTransaction
     /// <summary>Gets a value indicating whether the operations have only set an expiration.</summary>
     public bool OnlySetsExpiry => _expiry == ExpiryRule.At && ChangedTree is null && _record.Value == _initial.Value;
 
-    /// <summary>
-    /// Gets the conditional update that commits the transaction, or null if the key's state stays the same. If the condition
-    /// fails, the update returns the key's current state, from which the caller can retry the transaction.
-    /// </summary>
+    /// <summary>Gets the conditional update that commits the changes, or null if the key's state stays the same.</summary>
     public Operation? CommitOperation
     {
         get

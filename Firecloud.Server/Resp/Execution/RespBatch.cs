@@ -1,6 +1,6 @@
-// A batch holds the commands that a connection has received together. They take effect in the order sent, either as operations
-// that are sent directly to the shard owners one after another, or as a pipeline in the GroupExecutor. If the user is configured
-// as unordered, operations that share no key with another command in the batch are sent concurrently, before the pipeline.
+// A batch holds the commands that a connection has received together. A lone single-key command is sent directly to its shard
+// owner. Other batches run as a pipeline in the GroupExecutor, which keeps their order. If the user is configured as unordered,
+// operations that share no key with another command in the batch are sent concurrently, before the pipeline.
 //
 // A write with an unknown outcome could still take effect after later commands. The next batch therefore first fences that write,
 // which ensures that it can no longer be applied.
@@ -24,7 +24,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 {
     private const long MaxExpectedBytes = 4 << 20;
     private const int MaxSmallCount = 64;
-    private const int MaxShortSequence = 3;
 
     private readonly List<CommandCall> _calls = [];
     private readonly List<RespRequest> _direct = [];
@@ -32,7 +31,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
     private UnknownWrite? _writeToFence;
-    private RespRequest[]? _sequence; // The requests to send one at a time, or null if all are sent concurrently.
     private Key _sampledKey; // A random sample from the collection keys that this batch edits, used to detect contention.
     private int _sampleCount;
     private bool _hasEdits;
@@ -166,19 +164,12 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         return client.Account.Charge(bytes) && totalBytes <= Server.Settings.MaxOutputBytes;
     }
 
-    internal void OnCompleted(in OperationResult result, bool needsTree)
+    internal void OnCompleted(in OperationResult result)
     {
         if (result.UnknownWrite is not null && IsOrdered)
             _writeToFence = result.UnknownWrite;
-        var pendingCount = Interlocked.Decrement(ref _pendingCount);
-        if (pendingCount > 0 && _sequence is null)
+        if (Interlocked.Decrement(ref _pendingCount) > 0)
             return;
-        var continuesSequence = pendingCount > 0 && result.Kind == ResultKind.Done && !needsTree && !_isAbandoned;
-        if (continuesSequence)
-        {
-            Server.Node.Submit(_sequence![^pendingCount]);
-            return;
-        }
         var isSmall = _operationCount <= MaxSmallCount && Bytes < Reservation.MinBytes;
         var scheduler = isSmall ? smallBatchScheduler : PipeScheduler.ThreadPool;
         scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
@@ -224,8 +215,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 needsLock |= Server.HotCollections.Contains(key);
             }
         }
-        var needsTransaction = needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0);
-        if (needsTransaction)
+        if (needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0))
             (call.Command ??= new PlannedCommand(call)).NeedsLock |= needsLock;
     }
 
@@ -248,25 +238,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             _calls.ForEach(call => call.Fail(refusal));
             return;
         }
-        var remaining = IsOrdered ? await SendInSequenceAsync() : await SendConcurrentlyAsync();
+        var remaining = IsOrdered && _calls.Count > 1 ? _calls : await SendConcurrentlyAsync();
         await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= new PlannedCommand(call)));
-    }
-
-    // Sends the operations one after another if that takes no more round trips than a transaction, and returns the calls that
-    // have not run.
-    private async ValueTask<List<CommandCall>> SendInSequenceAsync()
-    {
-        var usesTransaction =
-            _calls.Count > MaxShortSequence || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect);
-        if (usesTransaction)
-            return _calls;
-        _calls.ForEach(AddDirect);
-        _sequence = _calls.Count > 1 ? [.. _direct] : null;
-        await SubmitDirectAsync();
-        _sequence = null;
-        // Sending stops at the first operation that fails or needs a B-tree collection. Return the calls after it, and in the
-        // B-tree case also that call itself, because it must be retried in a transaction.
-        return _calls[^(_pendingCount + (_direct[^(_pendingCount + 1)].NeedsTree ? 1 : 0))..];
     }
 
     // Sends the independent single-key commands concurrently, and returns the calls that still have to run in a transaction.
@@ -342,7 +315,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _pendingCount = _direct.Count;
         if (_isAbandoned)
             done.TrySetCanceled();
-        else if (_direct.Count == 1 || _sequence is not null)
+        else if (_direct.Count == 1)
             Server.Node.Submit(_direct[0]);
         else
             // Submit a copy of the list. The original is cleared when the batch completes, which can happen while the node is

@@ -81,6 +81,6 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
         NeedsTree =
             result.Outcome == Outcome.NeedsTree || (Operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
         Result = !NeedsTree && batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
-        batch.OnCompleted(result, NeedsTree);
+        batch.OnCompleted(result);
     }
 }

@@ -1,5 +1,10 @@
+using System.Runtime.CompilerServices;
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -52,6 +57,8 @@ public sealed class TransactionCostTests
     [InlineData("put put put", OtherNode, 3, 1)]
     [InlineData("get increment put", Owner, 1, 1)]
     [InlineData("get increment put", OtherNode, 3, 1)]
+    [InlineData("get", Owner, 1, 0)]
+    [InlineData("get", OtherNode, 2, 0)]
     [InlineData("get get get", Owner, 1, 0)]
     [InlineData("get get get", OtherNode, 3, 0)]
     public void Transaction_takes_the_specified_rounds_and_syncs(string names, int node, int rounds, int syncs) =>
@@ -60,6 +67,68 @@ public sealed class TransactionCostTests
     [Fact]
     public void Transaction_does_not_wait_for_the_sync_of_the_previous_one() =>
         Assert.Equal((1, 1), Measure(() => Transact(Owner, [.. Keys.Select(_ => Make.Put("2"))]), pauseMs: 4));
+
+    [Fact]
+    public async Task Redis_request_at_the_owner_takes_one_round_and_syncs_only_if_it_writes()
+    {
+        await using var server = await InProcessCluster.StartWithRespAsync("", 1);
+        GetCoordinator(server.Node(0)) = new VirtualCoordinator(this, GetCoordinator(server.Node(0)));
+        await using var client = await server.ConnectAsync();
+        await client.ExecuteAsync("MSET", "k0", "0", "k1", "0", "k2", "0", "k3", "0");
+        string[][] patterns =
+        [
+            ["GET"],
+            ["SET 1"],
+            ["INCR", "EXPIRE 100000"],
+            ["INCR", "GET"],
+        ];
+        var shapes =
+            from pattern in patterns
+            from commandCount in Enumerable.Range(1, 4)
+            from keyCount in Enumerable.Range(1, commandCount)
+            from request in CreateRedisRequests(pattern, commandCount, keyCount)
+            select (Request: request, Syncs: pattern is ["GET"] ? 0 : 1);
+
+        foreach (var (request, syncs) in shapes)
+        {
+            _cluster.RunUntil(_cluster.NowMs + 1000);
+            var startMs = _cluster.NowMs;
+            Assert.DoesNotContain(await client.PipelineAsync(request), response => response.StartsWith('-'));
+            var name = string.Join("; ", request.Select(command => string.Join(' ', command)));
+            Assert.Equal((name, (1L, (long)syncs)), (name, ToCounts(_cluster.NowMs - startMs)));
+        }
+    }
+
+    // Returns the same commands as a pipeline, as a transaction and as a script.
+    private static string[][][] CreateRedisRequests(string[] pattern, int commandCount, int keyCount)
+    {
+        string[] keys = [.. Enumerable.Range(0, keyCount).Select(i => $"k{i}")];
+        var commands = new string[commandCount][];
+        for (var i = 0; i < commandCount; i++)
+        {
+            var words = pattern[i % pattern.Length].Split(' ');
+            commands[i] = [words[0], keys[i % keyCount], .. words[1..]];
+        }
+        var script = string.Join(' ', commands.Select(command => $"redis.call('{string.Join("', '", command)}')"));
+        return
+        [
+            commands,
+            [
+                ["MULTI"],
+                .. commands,
+                ["EXEC"],
+            ],
+            [
+                ["EVAL", script, $"{keyCount}", .. keys],
+            ],
+        ];
+    }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_coordinator")]
+    private static extern ref IActorRef GetCoordinator(FirecloudNode node);
+
+    private static (long Rounds, long Syncs) ToCounts(long latencyMs) =>
+        (latencyMs / RoundTripMs, latencyMs % RoundTripMs / SyncMs);
 
     private static Operation CreateOperation(string name) =>
         name switch
@@ -80,7 +149,7 @@ public sealed class TransactionCostTests
             run();
             latencyMs = _cluster.NowMs - startMs;
         }
-        return (latencyMs / RoundTripMs, latencyMs % RoundTripMs / SyncMs);
+        return ToCounts(latencyMs);
     }
 
     private void Transact(int node, Operation[] operations)
@@ -105,5 +174,30 @@ public sealed class TransactionCostTests
             _cluster.RunUntil(_cluster.NowMs + 1);
         Assert.All(calls, call => Assert.Equal(ResultKind.Done, call.Result.Kind));
         return [.. calls.Select(call => call.Result)];
+    }
+
+    // Executes the requests of a real node in the virtual cluster, whose time passes only while a request is pending.
+    private sealed class VirtualCoordinator(TransactionCostTests test, IActorRef real) : MinimalActorRef
+    {
+        public override ActorPath Path => real.Path;
+
+        public override IActorRefProvider Provider => ((IInternalActorRef)real).Provider;
+
+        protected override void TellInternal(object message, IActorRef sender)
+        {
+            if (message is PendingRequest request)
+                Execute([request]);
+            else if (message is IReadOnlyList<PendingRequest> requests)
+                Execute(requests);
+            else
+                real.Tell(message, sender);
+        }
+
+        private void Execute(IReadOnlyList<PendingRequest> requests)
+        {
+            var results = test.Send(Owner, requests.Select(request => (request.Key, request.Operation)));
+            foreach (var (request, result) in requests.Zip(results))
+                request.Complete(result);
+        }
     }
 }
