@@ -4,15 +4,20 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Combines the pipelines of one user into groups. A pipeline starts immediately unless it shares a key with an earlier group.
+/// Combines the pipelines of one user into groups. A small pipeline starts at once unless it shares a key with an earlier group.
 /// The pipelines that wait for the same group form the next one, so they share its locks and its commit instead of competing for
 /// them. Only pipelines that use the same cells are combined, so that a failed cell delays no other pipeline. Safety does not
 /// depend on the queue. The class is not thread-safe.
 /// </summary>
 /// <param name="context">The state that the transactions share.</param>
 /// <param name="timeoutMs">The timeout of a transaction, in milliseconds.</param>
-internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
+/// <param name="maxRunningKeys">The number of keys up to which large groups that use the same cells run concurrently.</param>
+internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int maxRunningKeys = int.MaxValue)
 {
+    // A group with up to this many keys never waits for unrelated groups.
+    private const int MaxSmallKeys = 64;
+
+    private readonly List<Entry> _large = []; // The unblocked large groups, in the order of their turns.
     private readonly Dictionary<(Key Key, UInt128 Cells), Entry> _lastByKey = [];
     private readonly Dictionary<CommandGroup, Entry> _running = [];
     private readonly List<Key> _keys = [];
@@ -49,7 +54,7 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
                 newest = blocker;
         }
         // A group waits only for older groups, so no cycle can form.
-        var entry = newest is { IsRunning: true } ? newest.Next : newest;
+        var entry = newest is { IsBlocked: false } ? newest.Next : newest;
         if (entry is null || entry.CommandCount + commands.Count > CommandGroup.MaxCommands)
         {
             _lastSerial++;
@@ -58,7 +63,7 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
         }
         Join(entry, pipeline);
         entry.CommandCount += commands.Count;
-        return entry.IsRunning ? Start(entry) : null;
+        return entry.IsBlocked ? null : StartOrQueue(entry);
     }
 
     /// <summary>Removes a group that has ended, and returns the groups that the host must start now.</summary>
@@ -73,11 +78,17 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
                 _lastByKey[(key, entry.Cells)] = last;
         }
         List<CommandGroup> ready = [];
+        if (entry.Keys.Count > MaxSmallKeys)
+        {
+            _large.Remove(entry);
+            while (StartNextLarge(entry.Cells) is { } next)
+                ready.Add(next);
+        }
         foreach (var successor in entry.Successors)
         {
             successor.BlockerCount--;
-            if (successor.BlockerCount == 0)
-                ready.Add(Start(successor));
+            if (!successor.IsBlocked && StartOrQueue(successor) is { } started)
+                ready.Add(started);
         }
         return ready;
     }
@@ -101,6 +112,29 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
         }
         _keys.Clear();
         _blockers.Clear();
+    }
+
+    private CommandGroup? StartOrQueue(Entry entry)
+    {
+        if (entry.Keys.Count <= MaxSmallKeys)
+            return Start(entry);
+        _large.Add(entry);
+        return StartNextLarge(entry.Cells);
+    }
+
+    // Large groups take turns, because a transaction fails if a full gateway refuses any of its requests.
+    private CommandGroup? StartNextLarge(UInt128 cells)
+    {
+        var runningKeys = 0;
+        foreach (var entry in _large)
+        {
+            if (entry.Cells != cells)
+                continue;
+            if (!_running.ContainsKey(entry.Group))
+                return runningKeys == 0 || runningKeys + entry.Keys.Count <= maxRunningKeys ? Start(entry) : null;
+            runningKeys += entry.Keys.Count;
+        }
+        return null;
     }
 
     private CommandGroup Start(Entry entry)
@@ -129,6 +163,6 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
 
         public int CommandCount { get; set; }
 
-        public bool IsRunning => BlockerCount == 0;
+        public bool IsBlocked => BlockerCount > 0;
     }
 }

@@ -1,5 +1,6 @@
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -35,6 +36,28 @@ public sealed class OverloadTests(RangeServerFixture fixture)
             {
                 return false;
             }
+        }
+    }
+
+    [Fact]
+    public async Task Concurrent_transactions_that_together_exceed_the_gateway_take_turns()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "",
+            "firecloud.advanced.gateway.max-pending = 600",
+            [1]
+        );
+
+        await Task.WhenAll(Enumerable.Range(0, 6).Select(WriteAsync));
+
+        async Task WriteAsync(int id)
+        {
+            await using var client = await cluster.ConnectAsync();
+            for (var round = 0; round < 3; round++)
+                Assert.Equal(
+                    "+OK",
+                    await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 1000).Select(i => $"{id}:{round}:{i}")])
+                );
         }
     }
 

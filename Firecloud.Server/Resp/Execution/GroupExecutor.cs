@@ -50,16 +50,16 @@ internal sealed class GroupExecutor(ServerContext server)
         Enqueue(pipeline);
     }
 
+    // Half of the gateway remains for other requests, including those that remove the locks of earlier transactions.
+    private GroupQueue CreateQueue() =>
+        new(_context, server.Node.Settings.RequestTimeoutMs, maxRunningKeys: server.Node.Settings.Gateway.MaxPending / 2);
+
     private void Enqueue(RespPipeline pipeline)
     {
         var user = pipeline.Client.Account.Flow.Principal;
         var queue = pipeline.RunsAlone
-            ? new GroupQueue(_context, server.Node.Settings.RequestTimeoutMs)
-            : _queuesByUser.GetOrAdd(
-                user,
-                static (_, state) => new GroupQueue(state._context, state.RequestTimeoutMs),
-                (_context, server.Node.Settings.RequestTimeoutMs)
-            );
+            ? CreateQueue()
+            : _queuesByUser.GetOrAdd(user, static (_, self) => self.CreateQueue(), this);
         CommandGroup? group;
         lock (queue)
             group = queue.Add(pipeline);

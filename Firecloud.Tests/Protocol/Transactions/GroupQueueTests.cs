@@ -1,0 +1,35 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Transactions;
+
+public sealed class GroupQueueTests
+{
+    private readonly GroupQueue _queue = new(new(() => 0, () => 0, () => new(100, 100), () => null), 1000, maxRunningKeys: 300);
+
+    [Fact]
+    public void Large_groups_take_turns_in_order_and_delay_no_small_group()
+    {
+        var first = Add("first", 200)!;
+        Assert.Null(Add("oversized", 400));
+        Assert.Null(Add("third", 100));
+        Assert.Null(Add("fourth", 100));
+        Assert.NotNull(Add("small", 10));
+
+        var oversized = Assert.Single(_queue.Remove(first));
+        Assert.Equal(2, _queue.Remove(oversized).Count);
+    }
+
+    private CommandGroup? Add(string prefix, int keyCount)
+    {
+        var command = new GroupCommand();
+        command.Keys.AddRange(Enumerable.Range(0, keyCount).Select(i => new KeyUse(new Key($"{prefix}{i}"), true, false)));
+        return _queue.Add(new TestPipeline(command));
+    }
+
+    private sealed class TestPipeline(GroupCommand command) : Pipeline([command], 1)
+    {
+        public override void Complete() { }
+    }
+}
