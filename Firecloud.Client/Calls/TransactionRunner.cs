@@ -188,6 +188,10 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 if (cancellationToken.IsCancellationRequested)
                     transaction.Abort(FailureResults.Cancelled);
             }
+            catch (FirecloudRefusedException) when (!transaction.NeedsSnapshot && !transaction.Attempt!.IsValidated)
+            {
+                transaction.Attempt.FailAndRequireSnapshot();
+            }
             catch (Exception e)
             {
                 transaction.Abort(FailureResults.Cancelled);

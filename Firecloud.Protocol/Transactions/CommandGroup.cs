@@ -203,6 +203,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         for (; hasPhase && transaction.Result is null; hasPhase = phases.MoveNext())
         {
             var attempt = transaction.Attempt!;
+            if (attempt != _lastAttempt)
+                Workspace.ClearReadFailure();
+            _lastAttempt = attempt;
             // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
             // safe because separate commands need not commit atomically.
             var isRetryWithoutLocks = !first.MayLock && transaction.Attempts > 1;
@@ -241,7 +244,6 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     Workspace.AcquireGuesses(transaction);
             }
         }
-        _lastAttempt = transaction.Attempt;
         _result = transaction.Result!.Value;
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())

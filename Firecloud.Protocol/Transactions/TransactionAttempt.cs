@@ -16,7 +16,6 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     private const int KeysPerTimeoutMs = 4;
 
     private State _state = State.Acquiring;
-    private OperationResult _unvalidatedResult;
     private long _evaluationStartMs;
     private Dictionary<Key, OperationResult>? _unavailable;
 
@@ -25,7 +24,6 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         Acquiring, // Keys remain to be read or locked.
         Speculative, // The evaluation sees a state that may never have existed.
         Validated, // The evaluation sees a consistent state.
-        Aborting, // The evaluation has produced a result that is final if the reads are valid.
         Committing, // A commit record has been sent.
         Failed, // The attempt can no longer commit.
         Finishing, // The locks are being removed.
@@ -68,13 +66,11 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
                 yield return Phase.Evaluation;
         } while (_state == State.Acquiring && transaction.TryContinue());
         // Without writes, there is no commit that would validate the reads.
-        if (_state == State.Aborting || (_state == State.Speculative && !Keys.Exists(key => key.HasChanges)))
+        if (_state == State.Speculative && !Keys.Exists(key => key.HasChanges))
         {
             foreach (var phase in Check([.. Keys]))
                 yield return phase;
         }
-        if (_state == State.Aborting)
-            transaction.Result = _unvalidatedResult;
         if (_state is State.Speculative or State.Validated)
         {
             foreach (var phase in Committer.Commit())
@@ -88,16 +84,18 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     }
 
     /// <summary>Ends the transaction with the given result and without any write. Call it only before the commit.</summary>
-    /// <remarks>A result other than a refusal takes effect only after the keys have been checked.</remarks>
+    /// <remarks>A result that may depend on unvalidated reads is discarded, and the transaction is evaluated again.</remarks>
     public void Abort(in OperationResult result)
     {
-        if (_state == State.Speculative && result.Kind != ResultKind.Refused)
-        {
-            _unvalidatedResult = result;
-            Become(State.Aborting);
-            return;
-        }
-        transaction.Result = result;
+        if (Mode != CommitMode.Log || IsValidated || result.Reason == RefusalCode.Cancelled)
+            transaction.Result = result;
+        FailAndRequireSnapshot();
+    }
+
+    /// <summary>Fails the attempt. Any further attempt validates its reads before the evaluation.</summary>
+    public void FailAndRequireSnapshot()
+    {
+        transaction.NeedsSnapshot = true;
         Fail();
     }
 
@@ -192,7 +190,6 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
             State.Acquiring => _state is State.Acquiring or State.Speculative or State.Validated,
             State.Speculative => _state == State.Acquiring && Mode == CommitMode.Log,
             State.Validated => _state == State.Acquiring,
-            State.Aborting => _state == State.Speculative,
             State.Committing => _state is State.Speculative or State.Validated,
             _ => _state != State.Finishing,
         };

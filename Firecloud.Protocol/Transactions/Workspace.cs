@@ -239,6 +239,20 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return isDiscarded || exceedsLimit ? result with { Value = [] } : result;
     }
 
+    /// <summary>Discards earlier reads that exceeded the memory limit, because they may never have coexisted.</summary>
+    internal void ClearReadFailure()
+    {
+        if (ReadFailure is null)
+            return;
+        ReadFailure = null;
+        _readBytes = 0;
+        foreach (var entry in _entries.Values)
+        {
+            entry.ReadBytes = 0;
+            entry.Reset(default);
+        }
+    }
+
     /// <summary>Discards all uncommitted changes and guessed key states, and keeps only the given keys.</summary>
     internal void Reset(IReadOnlyList<TransactionKey> keys)
     {

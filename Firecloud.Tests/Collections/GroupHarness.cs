@@ -32,6 +32,8 @@ internal sealed class GroupHarness
 
     public int Rounds { get; set; }
 
+    public long MaxReadBytes { get; init; } = long.MaxValue;
+
     /// <summary>Gets or sets a function that may replace the result of a request, which is then not executed.</summary>
     public Func<Key, Operation, OperationResult?>? Intercept { get; set; }
 
@@ -47,7 +49,7 @@ internal sealed class GroupHarness
     {
         Command[] commands = [.. operations.Select(each => new Command(each))];
         var group = new CommandGroup(Context, 5000);
-        group.Add(new TestPipeline(commands) { SubmittedMs = NowMs });
+        group.Add(new TestPipeline(commands, MaxReadBytes) { SubmittedMs = NowMs });
         foreach (var phase in group.Run(Finish))
         {
             if (phase == Phase.Evaluation)
@@ -86,6 +88,8 @@ internal sealed class GroupHarness
     {
         Rounds++;
         phase.Results = [.. phase.Requests.Select(r => Intercept?.Invoke(r.Key, r.Operation) ?? Execute(r.Key, r.Operation))];
+        if (phase.Filter is { } filter)
+            phase.Results = [.. phase.Requests.Zip(phase.Results, (request, result) => filter(request.Key, result))];
     }
 
     private OperationResult Execute(Key key, Operation operation)
@@ -119,8 +123,11 @@ internal sealed class GroupHarness
         public OperationResult Last { get; set; }
     }
 
-    private sealed class TestPipeline(GroupCommand[] commands) : Pipeline(commands, 1)
+    private sealed class TestPipeline(GroupCommand[] commands, long maxReadBytes) : Pipeline(commands, 1)
     {
+        public override OperationResult? ChargeReads(long bytes) =>
+            bytes > maxReadBytes ? OperationResult.Refused(RefusalCode.BadRequest, "The values are too large.") : null;
+
         public override void Complete() { }
     }
 }
