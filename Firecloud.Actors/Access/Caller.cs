@@ -4,7 +4,6 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -131,9 +130,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     // rights, so a forged record could otherwise change other users' keys.
     private string? GetCommitDenial(Request request)
     {
-        if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))
-            return null;
-        if (CommitRecord.Decode(request.Operation.Value) is not { } commit)
+        if (Principal.Prefixes.Count == 0 || request.DecodeCommit() is not { } commit)
             return null;
         foreach (var key in commit.Writes.Select(write => write.Key).Concat(commit.Reads.Select(read => read.Key)))
         {

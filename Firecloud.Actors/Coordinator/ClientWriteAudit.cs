@@ -4,7 +4,6 @@ using Firecloud.Actors.Access;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Coordinator;
@@ -115,11 +114,11 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // The key of a commit record (slot) is never logged, because a client that knows it can forge the outcome of a transaction.
     private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
-        var commit = CommitRecord.Decode(remote.Operation.Value);
+        var commit = remote.Request.DecodeCommit();
         Key[] keys = [.. commit?.Writes.Select(write => write.Key) ?? []];
         if (isRefused)
             return (TransactionName, keys);
-        if (commit is null || reply is { Status: ReplyStatus.Done, Outcome: Outcome.NotMatched })
+        if (commit is null || reply is { Status: ReplyStatus.Done, Outcome: not Outcome.Applied })
             return null;
         var id = new TransactionId(TransactionKeys.GetSlotName(remote.Key), commit.Attempt);
         foreach (var key in keys.Take(MaxCommittedWrites - _committedWrites.Count))

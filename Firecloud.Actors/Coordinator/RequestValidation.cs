@@ -2,7 +2,6 @@ using Firecloud.Actors.Access;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Actors.Coordinator;
 
@@ -12,25 +11,21 @@ internal static class RequestValidation
     /// <summary>Returns the batch with a validation error attached to each invalid or forbidden request.</summary>
     public static RequestBatch MarkInvalid(RequestBatch batch, Caller caller, SizeLimits limits)
     {
-        return batch.Requests.Any(r => (caller.GetDenial(r) ?? Validate(r.Key, r.Operation, limits, caller.IsMember)) is not null)
-            ? batch with
-            {
-                Requests = [.. batch.Requests.Select(Mark)],
-            }
-            : batch;
-
-        Request Mark(Request request) =>
-            caller.GetDenial(request) is { } denial
-                ? request with
-                {
-                    ValidationError = denial,
-                    IsDenied = true,
-                }
-                : request with
-                {
-                    ValidationError = request.ValidationError
-                        ?? Validate(request.Key, request.Operation, limits, caller.IsMember),
-                };
+        Request[]? marked = null;
+        for (var i = 0; i < batch.Requests.Count; i++)
+        {
+            var request = batch.Requests[i];
+            var denial = caller.GetDenial(request);
+            var error = denial
+                ?? request.ValidationError
+                ?? Validate(request.Key, request.Operation, limits, caller.IsMember)
+                ?? request.DecodeCommit()?.ValidateValues(limits);
+            if (error is null)
+                continue;
+            marked ??= [.. batch.Requests];
+            marked[i] = request with { ValidationError = error, IsDenied = denial is not null };
+        }
+        return marked is null ? batch : batch with { Requests = marked };
     }
 
     /// <summary>Returns an error message if the request of a caller on this node is invalid, and otherwise null.</summary>
@@ -43,9 +38,6 @@ internal static class RequestValidation
     /// record that stores the membership has no size limit, because a small limit would block membership changes and restores.
     /// </summary>
     /// <returns>An error message, or null if the request is valid.</returns>
-    public static string? Validate(Key key, Operation operation, SizeLimits limits, bool allowReservedKeys) =>
-        allowReservedKeys && key == ConfigurationRecord.Key
-            ? null
-            : limits.ValidateRequest(key, operation, allowReservedKeys)
-                ?? (TransactionKeys.IsSlot(key.Span) ? CommitRecord.ValidateValues(operation.Value, limits) : null);
+    private static string? Validate(Key key, Operation operation, SizeLimits limits, bool allowReservedKeys) =>
+        allowReservedKeys && key == ConfigurationRecord.Key ? null : limits.ValidateRequest(key, operation, allowReservedKeys);
 }

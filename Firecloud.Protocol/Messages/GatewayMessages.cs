@@ -31,6 +31,8 @@ internal sealed record Request(
     RequestMode Mode
 )
 {
+    private CommitRecord? _commit;
+
     /// <summary>Gets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
     public string? TraceParent { get; init; }
 
@@ -50,6 +52,10 @@ internal sealed record Request(
     /// Gets a value indicating whether the <see cref="ValidationError"/> is a lack of rights. This property is not serialized.
     /// </summary>
     public bool IsDenied { get; init; }
+
+    /// <summary>Returns the commit that the request writes to a commit slot, or null. The result is cached.</summary>
+    public CommitRecord? DecodeCommit() =>
+        _commit ??= TransactionKeys.IsSlot(Key.Span) ? CommitRecord.Decode(Operation.Value) : null;
 }
 
 /// <summary>Specifies how a coordinator may handle a request.</summary>

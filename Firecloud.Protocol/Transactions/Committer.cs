@@ -243,7 +243,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
                 continue;
             var commit = part.Outcome == ResultKind.Done && !isLogged ? part.Proposal : null;
             var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
-            requests.AddRange(CommitRecord.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
+            requests.AddRange(Phase.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
         }
         if (requests.Count == 0)
             yield break;

@@ -78,7 +78,7 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         // Apply the commit only to the keys whose locks have timed out. Otherwise, a malicious client could make one lock trigger
         // a request for every key in its commit record.
         var writes = fence.Commit?.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) ?? [];
-        yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes]), TimeoutMs);
+        yield return Phase.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes]), TimeoutMs);
     }
 
     // The pending lock resolutions for one principal and cell. The gateway schedules them as a separate flow for fairness.

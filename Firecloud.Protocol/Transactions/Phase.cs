@@ -52,6 +52,28 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     public static Phase CreateFence(UnknownWrite write, long timeoutMs) =>
         new([(write.Key, Operation.Fence)], timeoutMs) { Fences = write };
 
+    /// <summary>Creates the phase that removes an attempt's locks and applies its writes.</summary>
+    /// <param name="id">The attempt.</param>
+    /// <param name="lockedKeys">The keys to unlock, in addition to the written keys.</param>
+    /// <param name="commit">The attempt's commit, or null if the attempt can no longer commit.</param>
+    /// <param name="timeoutMs">The timeout of the phase, in milliseconds.</param>
+    public static Phase CreateFinish(TransactionId id, IEnumerable<Key> lockedKeys, CommitRecord? commit, long timeoutMs)
+    {
+        var writes = commit?.Writes ?? [];
+        return new Phase(
+            [
+                .. writes.Select(write => (write.Key, TransactionStep.CreateFinish(id, write))),
+                .. lockedKeys
+                    .Except(writes.Select(write => write.Key))
+                    .Select(key => (key, TransactionStep.CreateFinish(id, null))),
+            ],
+            timeoutMs
+        )
+        {
+            IsUrgent = true,
+        };
+    }
+
     /// <summary>Submits the requests to a gateway. They must not complete on another thread before this method returns.</summary>
     /// <param name="submit">Passes a request to the gateway.</param>
     /// <param name="flow">The flow to which the requests are charged.</param>

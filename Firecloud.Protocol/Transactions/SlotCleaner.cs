@@ -29,7 +29,7 @@ internal static class SlotCleaner
         if (CommitRecord.Decode(read.Results[0].Value) is { Leader: null, Writes: [_, ..] } commit)
         {
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
-            var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);
+            var finish = Phase.CreateFinish(id, [], commit, TimeoutMs);
             yield return finish;
             if (!finish.IsDone)
             {

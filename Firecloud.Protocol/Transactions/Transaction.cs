@@ -17,7 +17,7 @@ namespace Firecloud.Protocol.Transactions;
 internal sealed class Transaction(TransactionContext context, TransactionKey[] keys, int timeoutMs, long priority)
 {
     /// <summary>The maximum number of keys in a transaction.</summary>
-    public const int MaxKeys = 8192;
+    public const int MaxKeys = CommitRecord.MaxKeys;
 
     // The time reserved for a fast commit. No commit starts with less time left, because its outcome could be unknown.
     private const int FastCommitReserveMs = 500;

@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -12,7 +11,7 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner, KeyState slot, PendingOperation pending)
 {
     private readonly Record _slotRecord = slot.Latest!;
-    private readonly CommitRecord? _commit = CommitRecord.Decode(pending.Request.Operation.Value);
+    private readonly CommitRecord? _commit = pending.Request.DecodeCommit();
     private readonly List<HeldKey> _held = [];
     private RecordVersion _slotVersion;
     private int _delayMs;

@@ -88,6 +88,15 @@ public sealed class CommitLogTests
         Assert.Equal(Outcome.Conflict, _owner.Run(Slot, first).Outcome);
     }
 
+    [Theory, InlineData(CommitRecord.MaxKeys, Outcome.Applied), InlineData(CommitRecord.MaxKeys + 1, Outcome.NotMatched)]
+    internal void Commit_is_decoded_only_if_its_reads_are_within_the_limit(int reads, Outcome expected)
+    {
+        var operation = _owner.PrepareCommit("new", [A], reads: [B]);
+        var commit = CommitRecord.Decode(operation.Value)!;
+        var forged = commit with { Reads = [.. Enumerable.Repeat(commit.Reads[0], reads)] };
+        Assert.Equal(expected, _owner.Run(Slot, operation with { Value = forged.Encode() }).Outcome);
+    }
+
     [Fact]
     public void Write_to_a_read_key_waits_until_the_commit_is_chosen()
     {

@@ -213,7 +213,7 @@ public sealed class TransactionProtocolTests
         for (var i = 0; i < 5000; i++)
         {
             var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0));
-            foreach (var (key, finish) in CommitRecord.CreateFinish(default, [], commit, 1).Requests)
+            foreach (var (key, finish) in Phase.CreateFinish(default, [], commit, 1).Requests)
             {
                 var decoded = (RequestBatch)
                     codec.Decode(codec.Encode(new RequestBatch(1, 1, [Make.Request(1, finish, key: key)])));

@@ -1,6 +1,4 @@
-using Firecloud.Protocol.Model;
-
-namespace Firecloud.Protocol.Transactions;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// A transaction's commit record. The transaction commits by writing this record to a reserved key, its commit slot. The record
@@ -10,6 +8,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Writes">The new states of the written keys.</param>
 internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes)
 {
+    /// <summary>The maximum number of written keys, and of read keys.</summary>
+    public const int MaxKeys = 8192;
+
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
     public const int MaxWriteOverheadBytes = 64;
 
@@ -47,11 +48,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     public static bool StoresValues(byte[]? slotValue) =>
         slotValue is not (null or [NoCommit] or [OnlyDeletes or (OnlyDeletes | PreparedFlag), ..]);
 
-    /// <summary>Returns an error if a commit stores a value above the size limit, or null if it does not.</summary>
-    public static string? ValidateValues(byte[]? slotValue, SizeLimits limits) =>
-        slotValue?.Length > limits.MaxValueBytes && Decode(slotValue) is { Writes: [_, ..] writes }
-            ? limits.ValidateValue(writes.Max(write => write.Value?.Length ?? 0))
-            : null;
+    /// <summary>Returns an error if the commit stores a value above the size limit, or null if it does not.</summary>
+    public string? ValidateValues(SizeLimits limits) => limits.ValidateValue(Writes.Max(write => write.Value?.Length) ?? 0);
 
     /// <summary>
     /// Decodes a commit slot's value. An invalid value counts as an abort, because clients can write arbitrary data to the slot.
@@ -73,7 +71,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 ? null
                 : (TransactionId.Read(ref reader), reader.ReadVersion());
             var count = reader.ReadCount(MinWriteBytes);
-            if (count > Transaction.MaxKeys)
+            if (count > MaxKeys)
                 return null;
             var writes = new TransactionWrite[count];
             for (var i = 0; i < writes.Length; i++)
@@ -86,7 +84,10 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
             var keepsLocks = !reader.AtEnd && reader.ReadFlags(1) != 0;
-            var reads = new (Key, RecordVersion)[reader.AtEnd ? 0 : reader.ReadCount(MinReadBytes)];
+            var readCount = reader.AtEnd ? 0 : reader.ReadCount(MinReadBytes);
+            if (readCount > MaxKeys)
+                return null;
+            var reads = new (Key, RecordVersion)[readCount];
             for (var i = 0; i < reads.Length; i++)
                 reads[i] = (reader.ReadKey(), reader.ReadVersion());
             return Array.TrueForAll(writes, IsValid)
@@ -139,27 +140,5 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             writer.WriteVersion(version);
         }
         return writer.ToArray();
-    }
-
-    /// <summary>Creates the phase that removes an attempt's locks and applies its writes.</summary>
-    /// <param name="id">The attempt.</param>
-    /// <param name="lockedKeys">The keys to unlock, in addition to the written keys.</param>
-    /// <param name="commit">The attempt's commit, or null if the attempt can no longer commit.</param>
-    /// <param name="timeoutMs">The timeout of the phase, in milliseconds.</param>
-    public static Phase CreateFinish(TransactionId id, IEnumerable<Key> lockedKeys, CommitRecord? commit, long timeoutMs)
-    {
-        var writes = commit?.Writes ?? [];
-        return new Phase(
-            [
-                .. writes.Select(write => (write.Key, TransactionStep.CreateFinish(id, write))),
-                .. lockedKeys
-                    .Except(writes.Select(write => write.Key))
-                    .Select(key => (key, TransactionStep.CreateFinish(id, null))),
-            ],
-            timeoutMs
-        )
-        {
-            IsUrgent = true,
-        };
     }
 }
