@@ -223,6 +223,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             ["transactionCommits"] = counters.Transactions.Commits,
             ["transactionConflicts"] = counters.Transactions.Conflicts,
             ["transactionLockWaits"] = counters.Transactions.LockWaits,
+            ["transactionLoggedCommits"] = counters.Transactions.LoggedCommits,
             ["transactionsResolved"] = counters.Transactions.Resolved,
         };
     }

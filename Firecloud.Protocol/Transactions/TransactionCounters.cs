@@ -6,6 +6,9 @@ internal sealed class TransactionCounters
     /// <summary>Gets or sets the number of commit records written.</summary>
     public long Commits { get; set; }
 
+    /// <summary>Gets or sets the number of <see cref="Commits"/> that were written to the commit log.</summary>
+    public long LoggedCommits { get; set; }
+
     /// <summary>
     /// Gets or sets the number of requests that conflicted with an older transaction's lock or failed validation.
     /// </summary>

@@ -120,6 +120,12 @@ internal sealed class NodeMetrics : IDisposable
             "transactionCommits"
         );
         AddCounter(
+            "firecloud.transactions.logged_commits",
+            "{commit}",
+            "The number of commits that used the commit log. The other commits used replicated locks, which take more round trips.",
+            "transactionLoggedCommits"
+        );
+        AddCounter(
             "firecloud.transactions.conflicts",
             "{conflict}",
             "The number of times that a transaction found one of this node's keys changed, or locked by an older transaction, and had to start again.",

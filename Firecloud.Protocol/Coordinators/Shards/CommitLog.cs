@@ -12,14 +12,20 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <param name="getOwner">Returns the state of a shard.</param>
 internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> getOwner)
 {
-    // No further commit joins a log record of this size.
-    private const int MaxBatchBytes = 256 << 10;
+    /// <summary>
+    /// The size up to which commits share a slot. A takeover rewrites all slots before it opens any shard, so larger commits
+    /// take turns in the first slot.
+    /// </summary>
+    public const int MaxBatchBytes = 128 << 10;
+
+    private const int MaxLargeBatchBytes = 1 << 20;
 
     // A slot whose writes are stored is cleared after this time, unless a commit has reused it.
     private const int ClearAfterMs = 50;
 
     private readonly List<LogSlot> _slots = [];
     private readonly Queue<LoggedCommit> _waiting = new();
+    private readonly Queue<LoggedCommit> _waitingLarge = new();
     private long _lastChosenMs = long.MinValue;
     private bool _expectsCommit;
 
@@ -32,7 +38,7 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     public bool AcceptsCommits { get; } = context.Configuration.Placement.LogsCommits;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => Takeover.IsIdle && _waiting.Count == 0 && IsEmpty;
+    public bool IsIdle => Takeover.IsIdle && !HasWaiting && IsEmpty;
 
     public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
 
@@ -40,9 +46,11 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
 
     /// <summary>Gets a value indicating whether giving up the log would leave the outcome of a request open.</summary>
     public bool HasUndecidedWrites =>
-        _waiting.Count > 0 || _slots.Exists(slot => slot.Commits.Count > 0) || Shards.Any(shard => shard.HasUndecidedWrites);
+        HasWaiting || _slots.Exists(slot => slot.Commits.Count > 0) || Shards.Any(shard => shard.HasUndecidedWrites);
 
     public IEnumerable<ShardOwner> Shards => Enumerable.Range(0, context.Configuration.Shards).Select(getOwner);
+
+    private bool HasWaiting => _waiting.Count + _waitingLarge.Count > 0;
 
     public ShardOwner GetOwner(Key key) => getOwner(key.Shard(context.Configuration.Shards));
 
@@ -64,7 +72,7 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     {
         foreach (var commit in _slots.SelectMany(slot => slot.Commits))
             commit.Abandon(ReplyStatus.Deposed);
-        while (_waiting.TryDequeue(out var commit))
+        while (_waiting.TryDequeue(out var commit) || _waitingLarge.TryDequeue(out commit))
             commit.Abandon(unsentStatus);
         _slots.Clear();
     }
@@ -73,7 +81,7 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     {
         // A commit that arrives while the writes of the previous one are being stored indicates that a third one will follow.
         _expectsCommit = context.NowMs < _lastChosenMs + ProposerOutbox.MaxDeferralMs && _slots.Exists(slot => !slot.IsFree);
-        _waiting.Enqueue(commit);
+        (commit.RequestBytes > MaxBatchBytes ? _waitingLarge : _waiting).Enqueue(commit);
     }
 
     /// <summary>Returns true if a new owner could find a write in the log that precedes the given Accept call.</summary>
@@ -96,9 +104,11 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
                 Complete(slot);
         }
         Takeover.Advance();
+        while (_waitingLarge.Count > 0 && FindFreeSlot() is not null && _slots[0].IsFree)
+            Write(_slots[0], _waitingLarge, MaxLargeBatchBytes);
         while (_waiting.Count > 0 && FindFreeSlot() is { } free)
-            Write(free);
-        if (_waiting.Count > 0)
+            Write(free, _waiting, MaxBatchBytes);
+        if (HasWaiting)
             context.Outbox.EndDeferral();
         foreach (var slot in _slots)
         {
@@ -133,11 +143,13 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
         return found;
     }
 
-    private void Write(LogSlot slot)
+    private void Write(LogSlot slot, Queue<LoggedCommit> waiting, int maxBytes)
     {
         List<LoggedCommit> commits = [];
-        for (var bytes = 0L; bytes < MaxBatchBytes && _waiting.TryDequeue(out var commit); )
+        var bytes = 0L;
+        while (waiting.TryPeek(out var commit) && (bytes == 0 || bytes + commit.RequestBytes <= maxBytes))
         {
+            waiting.Dequeue();
             if (!commit.TryValidate(this))
                 continue;
             commits.Add(commit);

@@ -22,6 +22,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Gets an upper bound on the encoded size of <see cref="Writes"/>, in bytes.</summary>
     public long SizeInBytes { get; private set; }
 
+    public int RequestBytes => pending.Request.Operation.Value?.Length ?? 0;
+
     /// <summary>Holds the keys and creates the writes, or else responds that nothing was written.</summary>
     public bool TryValidate(CommitLog log)
     {
@@ -57,6 +59,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     public void Complete()
     {
         context.TransactionCounters.Commits++;
+        context.TransactionCounters.LoggedCommits++;
         var reply = slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen);
         var delayMs = _commit!.KeepsLocks ? 0 : _delayMs;
         context.Outbox.Reply(pending.Origin, reply with { VisibleVersion = _slotVersion, DelayMs = delayMs });

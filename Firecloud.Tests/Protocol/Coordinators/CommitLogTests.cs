@@ -1,6 +1,7 @@
 // Tests each rule of docs/internals/commit-log.md with a scripted schedule. Member 0 has two votes, so the members 0 and 1 form a
 // quorum, and so do the members 1, 2 and 3.
 using System.Text;
+using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -194,6 +195,19 @@ public sealed class CommitLogTests
         _owner.Flush();
         _owner.DeliverLog(0, 1, 2, 3);
         Assert.Equal("new", TakeOver(1).Get(A));
+    }
+
+    [Fact]
+    public void Takeover_rewrites_only_one_large_commit()
+    {
+        var value = new string('v', CommitLog.MaxBatchBytes);
+        _owner.Run(Slot, _owner.PrepareCommit(value, [A]));
+        _owner.Run(Slot, _owner.PrepareCommit(value, [B]));
+
+        var slots = LogSlots.Keys.Select(slot => _replicas.Stores[0].Get(LogSlots.Shard, slot).Record);
+
+        Assert.Single(slots, slot => slot.Value?.Length > CommitLog.MaxBatchBytes);
+        Assert.Equal((value, value), (_owner.Get(A), _owner.Get(B)));
     }
 
     [Fact]
