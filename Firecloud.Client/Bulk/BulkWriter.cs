@@ -148,7 +148,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         for (var progressed = started; ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
         {
             var results = await send(pending).ConfigureAwait(false);
-            batch.IsThrottled = Array.Exists(results, result => result.IsThrottled);
+            batch.IsThrottled = Array.Exists(results, result => result.Backpressure is not null);
             var failed = Enumerable.Range(0, results.Length).Where(i => results[i].Kind != ResultKind.Done).ToList();
             foreach (var i in failed.Where(i => results[i].Kind == ResultKind.Unknown))
                 batch.UnknownKeys.Add(new Key(pending[i].Key.Bytes));

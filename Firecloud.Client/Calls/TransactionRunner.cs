@@ -38,6 +38,9 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             Pages = new PageCache(PageCacheBytes),
         };
 
+    /// <summary>Gets the flow of the application's own transactions.</summary>
+    public Flow LocalFlow { get; } = new(Flow.Local.Principal);
+
     /// <summary>
     /// Gets the cluster's size limits. They are always known inside the callback of a transaction that has at least one key.
     /// </summary>
@@ -83,7 +86,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             NeedsSnapshot = needsSnapshot,
         };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _ = RunAsync(transaction, evaluate, flow, filter, result, cancellationToken);
+        _ = RunAsync(transaction, evaluate, flow ?? LocalFlow, filter, result, cancellationToken);
         return result.Task;
     }
 
@@ -93,7 +96,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
     {
         foreach (var phase in phases)
-            phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
+            await SendAsync(phase, flow ?? LocalFlow, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>
@@ -124,7 +127,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     private async Task RunAsync(
         Transaction transaction,
         Func<Transaction, ValueTask> evaluate,
-        Flow? flow,
+        Flow flow,
         ReadFilter? filter,
         TaskCompletionSource<OperationResult> result,
         CancellationToken cancellationToken
@@ -135,6 +138,12 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             var isValidated = false;
             if (TryRefuse(ref isValidated))
                 return;
+            if (!flow.Backpressure.IsCompleted && transaction.Keys.Any(key => key.MayWrite))
+            {
+                var maxDelay = TimeSpan.FromMilliseconds(Math.Max(0, transaction.RemainingMs / 2));
+                var delay = flow.Backpressure.WaitAsync(maxDelay, cancellationToken);
+                await delay.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
             foreach (var phase in transaction.Run())
             {
                 if (TryRefuse(ref isValidated))
@@ -144,19 +153,14 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     await EvaluateAsync().ConfigureAwait(false);
                     continue;
                 }
-                // Charge the lock releases to a new fair-queuing flow for the same user, because the caller's flow may be closed.
-                var phaseFlow =
-                    flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
-                        ? new Flow(flow.Principal)
-                        : flow;
                 if (filter is not null && phase.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
                     phase.Filter = filter.Invoke;
-                var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
+                var sending = SendAsync(phase, flow, phase.IsCancellable ? cancellationToken : default);
                 // Complete the caller's task only after sending the lock releases, so that the caller's next request follows
                 // them.
-                if (transaction.Result is { } early && !Context.IsThrottled)
+                if (transaction.Result is { } early)
                     result.TrySetResult(early);
-                phase.Results = await sending.ConfigureAwait(false);
+                await sending.ConfigureAwait(false);
             }
             result.TrySetResult(transaction.Result!.Value);
         }
@@ -200,14 +204,21 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         }
     }
 
-    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, CancellationToken cancellationToken) =>
-        calls.RunBatchAsync(
+    private async Task SendAsync(Phase phase, Flow flow, CancellationToken cancellationToken)
+    {
+        // Lock releases need a flow of their own, because the caller's flow may be closed.
+        var releasesLocks = phase.Requests is [(_, { Kind: OperationKind.Finish }), ..];
+        var sending = calls.RunBatchAsync(
             [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
             TimeSpan.FromMilliseconds(phase.TimeoutMs),
-            flow ?? Flow.Local,
+            releasesLocks ? new Flow(flow.Principal) : flow,
             isInternal: true,
             cancellationToken,
             phase.IsUrgent,
             phase.Filter
         );
+        phase.Results = await sending.ConfigureAwait(false);
+        if (phase.Backpressure is { } backpressure)
+            flow.Backpressure = backpressure;
+    }
 }

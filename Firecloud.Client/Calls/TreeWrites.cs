@@ -96,7 +96,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
                 call.MarkNotApplied();
             if (result.Reason == RefusalCode.TimedOut)
                 continue; // The group commit timed out. Retry until the call's own timeout expires.
-            await pipeline.ThrottledFinish.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await runner.LocalFlow.Backpressure.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return result.Kind == ResultKind.Done ? write.Evaluated : result;
         }
     }
@@ -127,14 +127,12 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     // the reads for any B-tree pages that the write needs.
     private IEnumerable<Phase> GetRequests(CommandGroup group) =>
         group
-            .Run(phases => StartFinish(group, phases))
+            .Run(StartFinish)
             .SelectMany(phase => phase == Phase.Evaluation ? ((Write)group.Current.Command).Evaluate(group.Workspace) : [phase]);
 
-    private void StartFinish(CommandGroup group, IEnumerator<Phase> phases)
+    private void StartFinish(IEnumerator<Phase> phases)
     {
-        var finish = runner.RunAsync(GetRemaining(), flow: null, CancellationToken.None);
-        foreach (var pipeline in runner.Context.IsThrottled ? group.Pipelines : [])
-            ((WritePipeline)pipeline).ThrottledFinish = finish;
+        _ = runner.RunAsync(GetRemaining(), flow: null, CancellationToken.None);
 
         IEnumerable<Phase> GetRemaining()
         {
@@ -167,8 +165,6 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         public Task Completion => _completion.Task;
-
-        public Task ThrottledFinish { get; set; } = Task.CompletedTask;
 
         public override void Complete() => _completion.TrySetResult();
 

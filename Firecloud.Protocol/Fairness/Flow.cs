@@ -40,6 +40,9 @@ internal sealed class Flow(string principal)
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;
 
+    /// <summary>Gets or sets the task that the next transaction waits for, because an earlier one was throttled.</summary>
+    public Task Backpressure { get; set; } = Task.CompletedTask;
+
     /// <summary>Returns the flow for a principal that is known only by its <see cref="PrincipalTag"/>.</summary>
     public static Flow ForTag(ushort tag) => ByTag.GetOrAdd(tag, static tag => new Flow($"(tag {tag})"));
 

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Gateways;
 
@@ -23,7 +24,7 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
     // The maximum number of delayed results. Only callers that keep writing without awaiting their results can reach it.
     private const int MaxCount = 65_536;
 
-    private readonly FairQueue<(PendingRequest Request, Reply Reply)> _results = new();
+    private readonly FairQueue<Held> _results = new();
     private readonly PriorityQueue<long, long> _dueMs = new();
 
     public int Count => _results.Count;
@@ -32,8 +33,14 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
     {
         // Deliver the result while at least half of the timeout remains, because the caller may have further steps.
         request.RetryAtMs = Math.Min(request.DeadlineMs - (request.TimeoutMs / 2), nowMs + Reply.MaxDelayMs);
-        _results.Enqueue(request.Flow, (request, reply), cost: 1);
+        // A transaction may have acquired an application's lock, which would expire during the delay. Its client receives the
+        // result now, and delays the next transaction instead.
+        var isTransaction = request.Operation.Kind is OperationKind.Commit or OperationKind.Finish;
+        var backpressure = isTransaction ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
+        _results.Enqueue(request.Flow, new Held(request, reply, backpressure), cost: 1 + request.Operation.SizeInBytes);
         _dueMs.Enqueue(nowMs + reply.DelayMs, nowMs + reply.DelayMs);
+        if (backpressure is not null)
+            deliver(request, reply.ToResult() with { Backpressure = backpressure.Task });
     }
 
     /// <summary>Delivers the results that are due.</summary>
@@ -51,9 +58,14 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
         }
     }
 
-    private void Deliver((PendingRequest Request, Reply Reply) held)
+    private void Deliver(Held held)
     {
         _dueMs.Dequeue();
-        deliver(held.Request, held.Reply.ToResult());
+        if (held.Backpressure is { } backpressure)
+            backpressure.SetResult();
+        else
+            deliver(held.Request, held.Reply.ToResult());
     }
+
+    private sealed record Held(PendingRequest Request, Reply Reply, TaskCompletionSource? Backpressure);
 }

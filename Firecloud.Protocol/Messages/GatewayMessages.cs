@@ -294,7 +294,7 @@ internal sealed record Reply
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,
             HasExpired = HasExpired,
-            IsThrottled = DelayMs > 0,
+            Backpressure = DelayMs > 0 ? Task.CompletedTask : null,
             IsSpeculative = IsSpeculative,
         };
 

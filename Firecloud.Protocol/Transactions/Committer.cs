@@ -249,8 +249,6 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
             yield break;
         var finish = new Phase(requests, timeoutMs) { IsUrgent = true };
         yield return finish;
-        if (Array.Exists(finish.Results, result => result.IsThrottled))
-            context.OnThrottled();
         if (!finish.IsDone)
             attempt.Parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
     }

@@ -48,6 +48,9 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>Gets a value indicating whether every operation was executed.</summary>
     public bool IsDone => Array.TrueForAll(Results, result => result.Kind == ResultKind.Done);
 
+    /// <summary>Gets the last <see cref="OperationResult.Backpressure"/> of the results, or null if there is none.</summary>
+    public Task? Backpressure => Array.FindLast(Results, result => result.Backpressure is not null).Backpressure;
+
     /// <summary>Creates a phase that fences a write with an unknown outcome, so that it cannot take effect later.</summary>
     public static Phase CreateFence(UnknownWrite write, long timeoutMs) =>
         new([(write.Key, Operation.Fence)], timeoutMs) { Fences = write };

@@ -117,7 +117,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 var startMs = context.NowMs;
                 yield return phase;
                 var isSlotWrite = phase.Requests is [var (key, _), ..] && TransactionKeys.IsSlot(key.Span);
-                if (isSlotWrite && phase.Results is [{ Kind: ResultKind.Done, IsThrottled: false }, ..])
+                if (isSlotWrite && phase.Results is [{ Kind: ResultKind.Done, Backpressure: null }, ..])
                     context.OnWriteCompleted(context.NowMs - startMs);
                 AddSilentCells(phase);
             }

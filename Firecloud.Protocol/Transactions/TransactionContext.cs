@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Firecloud.Protocol.Collections;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
@@ -45,7 +44,6 @@ internal sealed class TransactionContext(
 
     // With several cells, commit slots are pooled per shard, so that a slot always moves between cells together with its keys.
     private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
-    private long _throttledUntilMs = long.MinValue;
     private volatile int _writeMs;
 
     public Rules Rules { get; init; } = Rules.Protocol;
@@ -63,12 +61,6 @@ internal sealed class TransactionContext(
     /// <summary>Gets the cluster map if it has several cells, and null otherwise.</summary>
     public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
 
-    /// <summary>
-    /// Gets a value indicating whether a shard owner has recently throttled the unlock phase (Finish). Clients must then wait for
-    /// that phase instead of running it in the background. Throttling an earlier phase would hold the locks longer.
-    /// </summary>
-    public bool IsThrottled => NowMs < Volatile.Read(ref _throttledUntilMs);
-
     /// <summary>Gets the recent duration of a write that waits for no lock, in milliseconds.</summary>
     public int WriteMs => _writeMs;
 
@@ -80,8 +72,6 @@ internal sealed class TransactionContext(
 
     /// <summary>Lengthens a lock timeout in proportion to the duration of writes, if they are slow.</summary>
     public int ScaleLockTimeout(int timeoutMs) => (int)(timeoutMs * Math.Max(1, _writeMs / FastWriteMs));
-
-    public void OnThrottled() => Volatile.Write(ref _throttledUntilMs, NowMs + (2 * Reply.MaxDelayMs));
 
     /// <summary>Returns the priority of a transaction that starts now. Clock errors affect only who waits for whom.</summary>
     /// <param name="wallMs">The wall-clock time, in Unix milliseconds.</param>

@@ -64,11 +64,6 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     public Flow Flow { get; private set; } = new(principal);
 
     /// <summary>
-    /// Gets or sets the task that releases a throttled transaction's locks. The client's next transaction waits for this task.
-    /// </summary>
-    public Task? ThrottledFinish { get; set; }
-
-    /// <summary>
     /// Gets a token that is canceled when the client is aborted or evicted. The end of a Redis client's input does not cancel the
     /// token, because a client may close its sending side and still read responses.
     /// </summary>

@@ -28,6 +28,9 @@ internal sealed class HttpConnection(ConnectionContext context)
     /// <summary>Gets or sets a value indicating whether the current request may have submitted a write.</summary>
     public bool IsWriting { get; set; }
 
+    /// <inheritdoc cref="Protocol.Fairness.Flow.Backpressure"/>
+    public Task Backpressure { get; set; } = Task.CompletedTask;
+
     /// <summary>
     /// Gets or sets the logical time of the last activity, which is when the connection was accepted or an authorized request
     /// started or ended.

@@ -42,6 +42,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
         var user = WebAccess.GetUser(context);
         var connection = context.Features.GetRequiredFeature<HttpConnection>();
         var client = new ClientAccount(budget, connection.Address, user.Name) { Terminated = context.RequestAborted };
+        client.Flow.Backpressure = connection.Backpressure;
         var account = new RequestAccount(client, connections, connection);
         context.Features.Set(account);
         await using var registration = context.RequestAborted.Register(static flow => ((Flow)flow!).Close(), client.Flow);
@@ -57,6 +58,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
         }
         finally
         {
+            connection.Backpressure = client.Flow.Backpressure;
             client.Close();
             connections.RecordUse(connection, user, isBusy: false);
         }

@@ -44,7 +44,7 @@ public sealed class BulkOperationTests
     [Fact]
     public async Task BulkWriter_keeps_its_batches_small_while_they_are_throttled()
     {
-        await CreateWriter(_ => OperationResult.Applied with { IsThrottled = true }).RunAsync(CreatePuts(3000));
+        await CreateWriter(_ => OperationResult.Applied with { Backpressure = Task.CompletedTask }).RunAsync(CreatePuts(3000));
         Assert.Equal(32, _batches.Max(batch => batch.Count));
     }
 

@@ -175,14 +175,11 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         var store = await CreateStoreAsync();
         store.ReplicatesLocks = true;
         using var cancellation = new CancellationTokenSource();
-        var held = store.Hold(request =>
-        {
-            store.Client.Transactions.Context.OnThrottled();
-            return request.Operation is { Kind: OperationKind.Finish, Step.Writes: true };
-        });
+        store.Client.Transactions.LocalFlow.Backpressure = new TaskCompletionSource().Task;
+        var held = store.Hold(request => request.Operation is { Kind: OperationKind.Finish, Step.Writes: true });
         var running = store.Client.HashIncrementAsync(_key, "n", 1, cancellation.Token);
         var release = await held;
-        Assert.Equal(2, await store.Client.HashIncrementAsync(_key, "n"));
+        Assert.Equal("1", (await store.Client.HashGetAsync(_key, "n"))?.Text);
         Assert.False(running.IsCompleted);
         await cancellation.CancelAsync();
         Assert.Equal(1, await running);

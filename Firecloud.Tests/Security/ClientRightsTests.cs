@@ -185,6 +185,8 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         End(writes[0].Key, TransactionStep.CreateLock(new TransactionLock(id, default, 1, 1), 1));
         End(writes[0].Key, TransactionStep.CreateFinish(id, null));
         End(slot, commit, outcome: Outcome.NotMatched);
+        End(slot, commit, outcome: Outcome.Conflict);
+        End(slot, commit, outcome: Outcome.TooLarge);
         End(slot, commit);
         foreach (var write in writes.Append(writes[0]))
             End(write.Key, TransactionStep.CreateFinish(id, write));

@@ -6,11 +6,7 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <summary>A transaction lock that no replica stores.</summary>
 /// <param name="Lock">The lock.</param>
 /// <param name="Request">The Lock request, which receives the deduplication entry of the transaction's write.</param>
-internal sealed record MemoryLock(TransactionLock Lock, Request Request)
-{
-    /// <summary>Gets the throttling delay of a commit that has kept the lock. It applies to the Finish.</summary>
-    public int DelayMs { get; init; }
-}
+internal sealed record MemoryLock(TransactionLock Lock, Request Request);
 
 /// <summary>The cached record and the in-flight work that a shard owner tracks for one key under its current ballot.</summary>
 /// <param name="key">The key that this state belongs to.</param>

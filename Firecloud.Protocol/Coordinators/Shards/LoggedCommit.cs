@@ -61,9 +61,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
         context.TransactionCounters.Commits++;
         context.TransactionCounters.LoggedCommits++;
         var reply = slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen);
-        var delayMs = _commit!.KeepsLocks ? 0 : _delayMs;
-        context.Outbox.Reply(pending.Origin, reply with { VisibleVersion = _slotVersion, DelayMs = delayMs });
-        Release(removesLocks: !_commit.KeepsLocks);
+        context.Outbox.Reply(pending.Origin, reply with { VisibleVersion = _slotVersion, DelayMs = _delayMs });
+        Release(removesLocks: !_commit!.KeepsLocks);
     }
 
     /// <summary>Responds that this node cannot complete the commit.</summary>
@@ -152,8 +151,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 state.CommittingReaders--;
             else
                 state.IsCommitting = false;
-            if (IsLockedByThis(state))
-                state.MemoryLock = removesLocks ? null : state.MemoryLock! with { DelayMs = _delayMs };
+            if (removesLocks && IsLockedByThis(state))
+                state.MemoryLock = null;
         }
         foreach (var held in _held)
             held.Owner.Transactions.Resume(held.State);

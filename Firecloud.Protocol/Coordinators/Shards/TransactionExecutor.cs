@@ -86,11 +86,10 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
                     ReplyConflict(other);
                 return isSameAttempt;
             });
-        if (state.MemoryLock is { } inMemory && inMemory.Lock.Id == operation.Step!.Id)
+        if (state.MemoryLock?.Lock.Id == operation.Step!.Id)
         {
             state.MemoryLock = null;
-            var reply = owner.Replies.WithoutValue(pending.Request, owner.NewestChosen);
-            context.Outbox.Reply(pending.Origin, reply with { DelayMs = inMemory.DelayMs });
+            context.Outbox.Reply(pending.Origin, owner.Replies.WithoutValue(pending.Request, owner.NewestChosen));
             Resume(state);
             return;
         }

@@ -119,9 +119,10 @@ internal readonly record struct OperationResult(ResultKind Kind)
     internal bool HasExpired { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the shard owner has asked the gateway to delay this result to slow down the writer.
+    /// Gets a task that completes when the writer may continue, or null if the shard owner has not throttled the write. Only the
+    /// result of a transaction's write is delivered before that.
     /// </summary>
-    internal bool IsThrottled { get; init; }
+    internal Task? Backpressure { get; init; }
 
     /// <summary>Gets a value indicating whether the owner has executed a Lock or Peek without a quorum.</summary>
     internal bool IsSpeculative { get; init; }

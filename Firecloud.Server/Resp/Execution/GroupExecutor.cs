@@ -36,17 +36,16 @@ internal sealed class GroupExecutor(ServerContext server)
     /// <summary>Queues a pipeline to run after the same user's earlier pipelines that use any of its keys.</summary>
     public void Submit(RespPipeline pipeline)
     {
-        // If the connection's previous transaction was throttled, wait for it to finish before joining the queue. Outside the
-        // queue, the pipeline delays no other connection and cannot time out.
-        if (pipeline.Client.Account.ThrottledFinish is { IsCompleted: false } finish)
-            _ = EnqueueAfterAsync(finish, pipeline);
+        // Outside the queue, a throttled connection delays no other connection, and its pipeline cannot time out.
+        if (pipeline.Client.Account.Flow.Backpressure is { IsCompleted: false } backpressure)
+            _ = EnqueueAfterAsync(backpressure, pipeline);
         else
             Enqueue(pipeline);
     }
 
-    private async Task EnqueueAfterAsync(Task finish, RespPipeline pipeline)
+    private async Task EnqueueAfterAsync(Task backpressure, RespPipeline pipeline)
     {
-        await finish.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await backpressure;
         Enqueue(pipeline);
     }
 
@@ -87,7 +86,7 @@ internal sealed class GroupExecutor(ServerContext server)
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
         try
         {
-            foreach (var phase in group.Run(phases => StartFinish(group, phases, sharedFlow)))
+            foreach (var phase in group.Run(phases => _ = FinishAsync(group, phases, sharedFlow)))
             {
                 if (phase == Phase.Evaluation)
                     await ((RespPipeline)group.Current.Pipeline).EvaluateAsync(
@@ -98,6 +97,7 @@ internal sealed class GroupExecutor(ServerContext server)
                     await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
                 else
                     await SendAsync(phase, phase.IsCancellable ? flow : sharedFlow);
+                ApplyBackpressure(group, phase);
             }
         }
         catch (Exception e)
@@ -113,18 +113,20 @@ internal sealed class GroupExecutor(ServerContext server)
             _ = Task.Run(() => RunAsync(queue, next, user));
     }
 
-    private void StartFinish(CommandGroup group, IEnumerator<Phase> phases, Flow flow)
+    private static void ApplyBackpressure(CommandGroup group, Phase phase)
     {
-        var finish = FinishAsync(phases, flow);
-        if (!_context.IsThrottled)
+        if (phase.Backpressure is not { } backpressure)
             return;
         foreach (var pipeline in group.Pipelines)
-            ((RespPipeline)pipeline).Client.Account.ThrottledFinish = finish;
+            ((RespPipeline)pipeline).Client.Account.Flow.Backpressure = backpressure;
     }
 
-    private async Task FinishAsync(IEnumerator<Phase> phases, Flow flow)
+    private async Task FinishAsync(CommandGroup group, IEnumerator<Phase> phases, Flow flow)
     {
-        do await SendAsync(phases.Current, flow);
-        while (phases.MoveNext());
+        do
+        {
+            await SendAsync(phases.Current, flow);
+            ApplyBackpressure(group, phases.Current);
+        } while (phases.MoveNext());
     }
 }

@@ -76,7 +76,7 @@ public class BacklogTests
         Assert.All(spared, call => Assert.Equal((true, ResultKind.Done), (call.CompletedAtMs > 0, call.Result.Kind)));
         Assert.Equal(-1, throttled.CompletedAtMs);
         _cluster.Nodes[0].Gateway.Close("The node is shutting down.");
-        Assert.Equal((ResultKind.Done, true), (throttled.Result.Kind, throttled.Result.IsThrottled));
+        Assert.Equal((ResultKind.Done, true), (throttled.Result.Kind, throttled.Result.Backpressure is not null));
     }
 
     [Theory]
@@ -92,7 +92,7 @@ public class BacklogTests
         var call = _cluster.Call(1, new Key("bulk"), Make.Put("v") with { IsBulk = true });
         _cluster.RunUntil(atMs + 200);
 
-        Assert.Equal((ResultKind.Done, isDelayed, 0), (call.Result.Kind, call.Result.IsThrottled, Throttled));
+        Assert.Equal((ResultKind.Done, isDelayed, 0), (call.Result.Kind, call.Result.Backpressure is not null, Throttled));
     }
 
     [Theory, InlineData(30, false), InlineData(70, true)]

@@ -23,6 +23,7 @@ public sealed class TransactionProtocolTests
         Shards
     );
     private readonly TransactionContext _context;
+    private Task _backpressure = Task.CompletedTask;
     private SizeLimits _clientLimits = new(100, MaxValueBytes);
     private bool _usesLog; // Otherwise, the client requests replicated locks.
 
@@ -264,7 +265,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Theory, InlineData(0, false), InlineData(60_000, true)]
-    public void Transaction_is_throttled_only_if_it_sets_expiration_times(long expiresAt, bool isThrottled)
+    public void Transaction_that_sets_expiration_times_is_throttled_only_after_its_result(long expiresAt, bool isThrottled)
     {
         var throttle = _cluster.Nodes[0].Proposer.Context.ExpirationThrottle;
         throttle.OnProgress(1, _cluster.NowMs - 1000);
@@ -272,7 +273,9 @@ public sealed class TransactionProtocolTests
 
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new") with { ExpiresAt = expiresAt })?.Kind);
 
-        Assert.Equal(isThrottled, _context.IsThrottled);
+        Assert.Equal(isThrottled, !_backpressure.IsCompleted);
+        _cluster.RunUntil(_cluster.NowMs + Reply.MaxDelayMs);
+        Assert.True(_backpressure.IsCompleted);
     }
 
     private static byte[] Corrupt(byte[] valid, Random random, int from)
@@ -317,6 +320,7 @@ public sealed class TransactionProtocolTests
         var call = _cluster.Call(node, key, operation);
         while (call.CompletedAtMs < 0)
             _cluster.RunUntil(_cluster.NowMs + 1);
+        _backpressure = call.Result.Backpressure ?? _backpressure;
         return call.Result;
     }
 }
