@@ -67,8 +67,9 @@ internal sealed class ContendedKeys(int maxEntries)
     /// </summary>
     public void SaveForHandOver(ShardOwner owner)
     {
-        foreach (var (state, history) in GetHistories(owner).ToArray())
+        foreach (var state in GetKeys(owner))
         {
+            var history = _histories[state];
             history.IsHandedOver = true;
             if (!state.IsCommitting) // The commit's own write follows.
                 history.Owner.Rewrite(state, state.Latest!);
@@ -76,7 +77,7 @@ internal sealed class ContendedKeys(int maxEntries)
     }
 
     /// <summary>Returns true if a write to a contended key of the shard is in flight.</summary>
-    public bool IsSaving(ShardOwner owner) => GetHistories(owner).Any(each => each.Key.InFlight.Count > 0);
+    public bool IsSaving(ShardOwner owner) => GetKeys(owner).Exists(state => state.InFlight.Count > 0);
 
     /// <summary>Forgets the keys that are idle or no longer owned. A full table also forgets those with few writers.</summary>
     public void OnTick(long nowMs)
@@ -89,8 +90,8 @@ internal sealed class ContendedKeys(int maxEntries)
         }
     }
 
-    private IEnumerable<KeyValuePair<KeyState, History>> GetHistories(ShardOwner owner) =>
-        _histories.Where(each => each.Value.Owner.Governing == owner && each.Key.Latest is not null);
+    private List<KeyState> GetKeys(ShardOwner owner) =>
+        [.. _histories.Keys.Where(state => _histories[state].Owner.Governing == owner && state.Latest is not null)];
 
     private static bool IsContended(KeyState state, Record previous, Record record, Request? request)
     {

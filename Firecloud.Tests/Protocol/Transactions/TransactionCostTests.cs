@@ -17,7 +17,7 @@ namespace Firecloud.Tests.Protocol.Transactions;
 public sealed class TransactionCostTests
 {
     private const int Shards = 4;
-    private const int MaxValueBytes = 40_000;
+    private const int MaxValueBytes = 200_000;
     private const int RoundTripMs = 100;
     private const int SyncMs = 10;
     private const int Owner = 0;
@@ -97,6 +97,33 @@ public sealed class TransactionCostTests
             var name = string.Join("; ", request.Select(command => string.Join(' ', command)));
             Assert.Equal((name, (1L, (long)syncs)), (name, ToCounts(_cluster.NowMs - startMs)));
         }
+    }
+
+    [Fact]
+    public async Task Throttled_script_returns_its_lock_at_once_and_delays_only_the_next_transaction_of_its_connection()
+    {
+        await using var server = await InProcessCluster.StartWithRespAsync("", 1);
+        GetCoordinator(server.Node(0)) = new VirtualCoordinator(this, GetCoordinator(server.Node(0)));
+        await using var client = await server.ConnectAsync();
+        await using var other = await server.ConnectAsync();
+        await client.ExecuteAsync("MSET", "lock", "0", "token", "0");
+        _cluster.RunUntil(_cluster.NowMs + 1000);
+        var throttle = _cluster.Nodes[Owner].Proposer.Context.ExpirationThrottle;
+        throttle.OnProgress(1, _cluster.NowMs - 1000);
+        throttle.OnProgress(1, _cluster.NowMs);
+        var startMs = _cluster.NowMs;
+
+        // The size of the value makes the delay longer than a round trip.
+        const string Script = "redis.call('SET', KEYS[1], ARGV[1], 'PX', 60000) return redis.call('INCR', KEYS[2])";
+        Assert.Equal(":1", await client.ExecuteAsync("EVAL", Script, "2", "lock", "token", new string('v', MaxValueBytes)));
+        Assert.Equal((1, 1), ToCounts(_cluster.NowMs - startMs));
+
+        var next = client.ExecuteAsync("MSET", "lock", "0", "token", "0");
+        Assert.Equal(":2", await other.ExecuteAsync("INCR", "token"));
+        Assert.False(next.IsCompleted);
+        lock (_cluster)
+            _cluster.RunUntil(_cluster.NowMs + 2000);
+        Assert.Equal("+OK", await next);
     }
 
     // Returns the same commands as a pipeline, as a transaction and as a script.
@@ -195,7 +222,9 @@ public sealed class TransactionCostTests
 
         private void Execute(IReadOnlyList<PendingRequest> requests)
         {
-            var results = test.Send(Owner, requests.Select(request => (request.Key, request.Operation)));
+            OperationResult[] results;
+            lock (test._cluster)
+                results = test.Send(Owner, requests.Select(request => (request.Key, request.Operation)));
             foreach (var (request, result) in requests.Zip(results))
                 request.Complete(result);
         }
