@@ -31,13 +31,14 @@ internal sealed class DelayedResults(RequestCompletedHandler deliver)
 
     public void Add(PendingRequest request, Reply reply, long nowMs)
     {
-        // Deliver the result while at least half of the timeout remains, because the caller may have further steps.
-        request.RetryAtMs = Math.Min(request.DeadlineMs - (request.TimeoutMs / 2), nowMs + Reply.MaxDelayMs);
         // A transaction may have acquired an application's lock, which would expire during the delay. Its client receives the
         // result now, and delays the next transaction instead.
         var isTransaction = request.Operation.Kind is OperationKind.Commit or OperationKind.Finish;
         var backpressure = isTransaction ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
-        _results.Enqueue(request.Flow, new Held(request, reply, backpressure), cost: 1 + request.Operation.SizeInBytes);
+        // Deliver the result while at least half of the timeout remains, because the caller may have further steps.
+        var maxDelayMs = isTransaction ? reply.DelayMs : Reply.MaxDelayMs;
+        request.RetryAtMs = Math.Min(request.DeadlineMs - (request.TimeoutMs / 2), nowMs + maxDelayMs);
+        _results.Enqueue(request.Flow, new Held(request, reply, backpressure), cost: 1);
         _dueMs.Enqueue(nowMs + reply.DelayMs, nowMs + reply.DelayMs);
         if (backpressure is not null)
             deliver(request, reply.ToResult() with { Backpressure = backpressure.Task });

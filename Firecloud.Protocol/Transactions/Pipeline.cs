@@ -14,6 +14,8 @@ internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long prio
 
     public long Priority => priority;
 
+    public bool MayWrite => Commands.Any(command => command.MayUseAnyKey || command.Keys.Exists(key => key.MayWrite));
+
     /// <summary>Gets a value indicating whether the user may lock keys, which needs write rights.</summary>
     public bool MayLock { get; init; } = true;
 

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -10,6 +11,9 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <param name="pending">The first attempt of the request.</param>
 internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner, KeyState slot, PendingOperation pending)
 {
+    // The throttles delay a whole gateway. This limit spares a small commit, whose client may now hold a lock that expires.
+    private const int MaxDelayMsPerItem = 10;
+
     private readonly Record _slotRecord = slot.Latest!;
     private readonly CommitRecord? _commit = pending.Request.DecodeCommit();
     private readonly List<HeldKey> _held = [];
@@ -53,6 +57,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             write.Owner.AcceptLogged(state, write.Record, request!);
             write.Track(state);
         }
+        if (_delayMs > 0)
+            _delayMs = (int)Math.Min(_delayMs, MaxDelayMsPerItem * _commit!.Writes.Sum(CountItems));
     }
 
     /// <summary>Responds, and resumes the requests that wait for the keys.</summary>
@@ -68,6 +74,9 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Responds that this node cannot complete the commit.</summary>
     public void Abandon(ReplyStatus status) =>
         context.Outbox.Reply(pending.Origin, slotOwner.Replies.NotExecuted(pending.Request, status));
+
+    private static long CountItems(TransactionWrite write) =>
+        1L + WriteThrottle.CountItems(write.Value) + TreeRoot.GetPageCount(write.ValueKind, write.Value);
 
     private bool TryReserveSpace()
     {

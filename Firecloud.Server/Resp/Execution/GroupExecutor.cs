@@ -37,7 +37,7 @@ internal sealed class GroupExecutor(ServerContext server)
     public void Submit(RespPipeline pipeline)
     {
         // Outside the queue, a throttled connection delays no other connection, and its pipeline cannot time out.
-        if (pipeline.Client.Account.Flow.Backpressure is { IsCompleted: false } backpressure)
+        if (pipeline.Client.Account.Flow.Backpressure is { IsCompleted: false } backpressure && pipeline.MayWrite)
             _ = EnqueueAfterAsync(backpressure, pipeline);
         else
             Enqueue(pipeline);

@@ -118,6 +118,7 @@ public sealed class TransactionCostTests
         Assert.Equal(":1", await client.ExecuteAsync("EVAL", Script, "2", "lock", "token", new string('v', MaxValueBytes)));
         Assert.Equal((1, 1), ToCounts(_cluster.NowMs - startMs));
 
+        Assert.Equal([":1", ":1"], await client.PipelineAsync(["EXISTS", "lock"], ["EXISTS", "token"]));
         var next = client.ExecuteAsync("MSET", "lock", "0", "token", "0");
         Assert.Equal(":2", await other.ExecuteAsync("INCR", "token"));
         Assert.False(next.IsCompleted);

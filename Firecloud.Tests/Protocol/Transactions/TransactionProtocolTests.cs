@@ -274,7 +274,7 @@ public sealed class TransactionProtocolTests
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new") with { ExpiresAt = expiresAt })?.Kind);
 
         Assert.Equal(isThrottled, !_backpressure.IsCompleted);
-        _cluster.RunUntil(_cluster.NowMs + Reply.MaxDelayMs);
+        _cluster.RunUntil(_cluster.NowMs + 80); // The gateway is 100 ms ahead of its rate, but the commit is small.
         Assert.True(_backpressure.IsCompleted);
     }
 
