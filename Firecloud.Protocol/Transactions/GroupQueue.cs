@@ -81,7 +81,7 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
         if (entry.Keys.Count > MaxSmallKeys)
         {
             _large.Remove(entry);
-            while (StartNextLarge(entry.Cells) is { } next)
+            while (StartNextLarge(entry) is { } next)
                 ready.Add(next);
         }
         foreach (var successor in entry.Successors)
@@ -119,16 +119,16 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
         if (entry.Keys.Count <= MaxSmallKeys)
             return Start(entry);
         _large.Add(entry);
-        return StartNextLarge(entry.Cells);
+        return StartNextLarge(entry);
     }
 
     // Large groups take turns, because a transaction fails if a full gateway refuses any of its requests.
-    private CommandGroup? StartNextLarge(UInt128 cells)
+    private CommandGroup? StartNextLarge(Entry similar)
     {
         var runningKeys = 0;
         foreach (var entry in _large)
         {
-            if (entry.Cells != cells)
+            if (entry.Cells != similar.Cells || entry.IsBulk != similar.IsBulk)
                 continue;
             if (!_running.ContainsKey(entry.Group))
                 return runningKeys == 0 || runningKeys + entry.Keys.Count <= maxRunningKeys ? Start(entry) : null;
@@ -162,6 +162,9 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
         public int BlockerCount { get; set; }
 
         public int CommandCount { get; set; }
+
+        // Bulk groups take their own turns, so that ordinary pipelines do not wait for them.
+        public bool IsBulk => Keys.Count > CommandGroup.MaxCommands;
 
         public bool IsBlocked => BlockerCount > 0;
     }

@@ -16,9 +16,6 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     // A value of at least this size is discarded if no command needs it.
     private const int MinDiscardedBytes = 256;
 
-    // Higher than the transaction's key limit, because a discarded speculative evaluation can acquire keys that go unused.
-    private const int MaxAcquiredKeys = 4 * Transaction.MaxKeys;
-
     private readonly Dictionary<Key, Entry> _entries = [];
     private readonly List<(Entry Entry, OperationResult State, KeyTransaction Changes)> _guesses = [];
     private readonly List<(Entry Entry, KeyTransaction Changes)> _savepoint = [];
@@ -62,7 +59,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     public OperationResult? Violation =>
         ReadFailure
         ?? TreeFailure?.Result
-        ?? Transaction.ValidateKeyCount(_entries.Count > MaxAcquiredKeys ? _entries.Count : _commandKeyCount)
+        ?? Transaction.ValidateKeyCount(_entries.Count > CommitRecord.MaxReads ? _entries.Count : _commandKeyCount)
         ?? ValidateCommitSize();
 
     /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>

@@ -8,8 +8,11 @@ namespace Firecloud.Protocol.Model;
 /// <param name="Writes">The new states of the written keys.</param>
 internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes)
 {
-    /// <summary>The maximum number of written keys, and of read keys.</summary>
+    /// <summary>The maximum number of written keys.</summary>
     public const int MaxKeys = 8192;
+
+    /// <summary>The maximum number of read keys, which include those that only a discarded evaluation has used.</summary>
+    public const int MaxReads = 4 * MaxKeys;
 
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
     public const int MaxWriteOverheadBytes = 64;
@@ -85,7 +88,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             }
             var keepsLocks = !reader.AtEnd && reader.ReadFlags(1) != 0;
             var readCount = reader.AtEnd ? 0 : reader.ReadCount(MinReadBytes);
-            if (readCount > MaxKeys)
+            if (readCount > MaxReads)
                 return null;
             var reads = new (Key, RecordVersion)[readCount];
             for (var i = 0; i < reads.Length; i++)

@@ -49,9 +49,9 @@ internal sealed class GroupExecutor(ServerContext server)
         Enqueue(pipeline);
     }
 
-    // Half of the gateway remains for other requests, including those that remove the locks of earlier transactions.
+    // Large groups, bulk groups and all other requests each have a third of the gateway.
     private GroupQueue CreateQueue() =>
-        new(_context, server.Node.Settings.RequestTimeoutMs, maxRunningKeys: server.Node.Settings.Gateway.MaxPending / 2);
+        new(_context, server.Node.Settings.RequestTimeoutMs, maxRunningKeys: server.Node.Settings.Gateway.MaxPending / 3);
 
     private void Enqueue(RespPipeline pipeline)
     {

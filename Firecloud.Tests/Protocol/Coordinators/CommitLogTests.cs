@@ -89,7 +89,7 @@ public sealed class CommitLogTests
         Assert.Equal(Outcome.Conflict, _owner.Run(Slot, first).Outcome);
     }
 
-    [Theory, InlineData(CommitRecord.MaxKeys, Outcome.Applied), InlineData(CommitRecord.MaxKeys + 1, Outcome.NotMatched)]
+    [Theory, InlineData(CommitRecord.MaxReads, Outcome.Applied), InlineData(CommitRecord.MaxReads + 1, Outcome.NotMatched)]
     internal void Commit_is_decoded_only_if_its_reads_are_within_the_limit(int reads, Outcome expected)
     {
         var operation = _owner.PrepareCommit("new", [A], reads: [B]);

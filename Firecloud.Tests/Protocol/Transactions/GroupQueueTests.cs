@@ -21,6 +21,14 @@ public sealed class GroupQueueTests
         Assert.Equal(2, _queue.Remove(oversized).Count);
     }
 
+    [Fact]
+    public void Large_group_does_not_wait_for_bulk_groups()
+    {
+        Assert.NotNull(Add("first", 5000));
+        Assert.Null(Add("second", 5000));
+        Assert.NotNull(Add("large", 100));
+    }
+
     private CommandGroup? Add(string prefix, int keyCount)
     {
         var command = new GroupCommand();
