@@ -2,7 +2,6 @@ using Firecloud.Client;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.IntegrationTests.Storage;

@@ -3,7 +3,6 @@
 // rules that the cluster would use to recover from that power loss. See docs/internals/backups.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Ranges;

@@ -3,7 +3,6 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;

@@ -2,7 +2,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;

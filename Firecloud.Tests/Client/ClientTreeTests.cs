@@ -4,7 +4,6 @@ using Firecloud.Client.Keys;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

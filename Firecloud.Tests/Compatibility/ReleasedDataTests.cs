@@ -8,7 +8,6 @@ using Firecloud.Actors.Spare;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Data;

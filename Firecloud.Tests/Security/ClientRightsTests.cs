@@ -13,7 +13,6 @@ using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Client;
 using Firecloud.TestSupport.Clusters;

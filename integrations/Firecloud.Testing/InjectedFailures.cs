@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Testing;
 

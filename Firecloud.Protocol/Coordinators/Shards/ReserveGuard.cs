@@ -3,7 +3,6 @@
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 

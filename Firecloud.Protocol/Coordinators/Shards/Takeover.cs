@@ -1,7 +1,6 @@
 // Only the holder of the log ballot may own shards, so a coordinator takes all of them together with that ballot, and loses all
 // of them with it. See "Takeover" in docs/internals/commit-log.md.
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 

@@ -7,7 +7,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;

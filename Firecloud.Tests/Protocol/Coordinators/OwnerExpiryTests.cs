@@ -2,7 +2,6 @@
 // docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 

@@ -4,7 +4,6 @@ using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
