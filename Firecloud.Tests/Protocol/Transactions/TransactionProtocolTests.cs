@@ -264,17 +264,19 @@ public sealed class TransactionProtocolTests
         Assert.Equal(["new", "new", "new"], ReadAll());
     }
 
-    [Theory, InlineData(0, false), InlineData(60_000, true)]
-    public void Transaction_that_sets_expiration_times_is_throttled_only_after_its_result(long expiresAt, bool isThrottled)
+    [Theory, InlineData(0, false), InlineData(60_000, false), InlineData(0, true), InlineData(60_000, true)]
+    public void Transaction_that_sets_expiration_times_is_throttled_only_after_its_result(long expiresAt, bool usesLog)
     {
+        _usesLog = usesLog;
         var throttle = _cluster.Nodes[0].Proposer.Context.ExpirationThrottle;
         throttle.OnProgress(1, _cluster.NowMs - 1000);
         throttle.OnProgress(1, _cluster.NowMs);
 
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new") with { ExpiresAt = expiresAt })?.Kind);
 
-        Assert.Equal(isThrottled, !_backpressure.IsCompleted);
-        _cluster.RunUntil(_cluster.NowMs + 80); // The gateway is 100 ms ahead of its rate, but the commit is small.
+        Assert.Equal(expiresAt != 0, !_backpressure.IsCompleted);
+        // The gateway is 100 ms ahead of its rate, but a small logged commit has a shorter delay.
+        _cluster.RunUntil(_cluster.NowMs + (usesLog ? 80 : Reply.MaxDelayMs));
         Assert.True(_backpressure.IsCompleted);
     }
 
