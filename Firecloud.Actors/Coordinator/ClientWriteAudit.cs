@@ -95,7 +95,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             var isLogged = isRefused || _pageWrites.Add((principal, collection.GetHashCode()));
             return isLogged ? ($"Page.{operation.Kind}", [collection]) : null;
         }
-        if (TransactionKeys.IsBackupList(key) && key.ShardHash != 0 && !isRefused)
+        if (TransactionKeys.IsBackupList(key) && key.HashSlot != 0 && !isRefused)
             return null; // A backup registers itself in every shard, so log only the registration in shard 0.
         if (operation.Step is { } step && !isRefused)
         {

@@ -162,7 +162,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         Query(
             priority: 0,
             isBulk: false,
-            store => hasBackup = GetBackups(store, shard) is not null,
+            store => hasBackup = GetBackups(store, shard, node.Configuration.Shards) is not null,
             _ =>
             {
                 if (!hasBackup && _backupShard == shard)
@@ -174,8 +174,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         );
     }
 
-    private static byte[]? GetBackups(IOpenStore store, int shard) =>
-        store.Get(shard, TransactionKeys.ForBackupList(shard)).Record.Value;
+    private static byte[]? GetBackups(IOpenStore store, int shard, int shards) =>
+        store.Get(shard, TransactionKeys.ForBackupList(shard, shards)).Record.Value;
 
     private void Rest(Scan scan)
     {
@@ -257,7 +257,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         if (RunningBackup.Decode(backups).Exists(backup => backup.IsRestore) || !_cancellingShards.Add(shard))
             return;
         var delete = new Phase(
-            [(TransactionKeys.ForBackupList(shard), Operation.CompareAndSet(backups, null))],
+            [(TransactionKeys.ForBackupList(shard, _configuration.Shards), Operation.CompareAndSet(backups, null))],
             CancellationTimeoutMs
         );
         Send(delete, priority: 0, () => _cancellingShards.Remove(shard));
@@ -392,7 +392,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 if (garbage >= minGarbage && isCollected(shard))
                 {
                     var root = store.GetMetadata(shard, key);
-                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, GetBackups(store, shard)));
+                    Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, GetBackups(store, shard, shards)));
                     bytes += root.ValueBytes;
                 }
                 bytes += key.Length;

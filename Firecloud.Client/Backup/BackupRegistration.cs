@@ -167,7 +167,10 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     // callback may run more than once.
     private async ValueTask UpdateAsync(int shard, Action<List<RunningBackup>> change, CancellationToken cancellationToken)
     {
-        var key = new StoreKey(TransactionKeys.ForBackupList(shard).Bytes) { AllowsLock = true };
+        var key = new StoreKey(TransactionKeys.ForBackupList(shard, client.Transactions.Context.Shards).Bytes)
+        {
+            AllowsLock = true,
+        };
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false))
         {
             var result = await client.RunAsync(key, Operation.Get, RequestTimeout, cancellationToken).ConfigureAwait(false);

@@ -17,7 +17,7 @@ internal static class CellProbes
         var shards = store.Nodes.Membership.Cells?.Placement.Map.Shards ?? [];
         var cells = shards.DistinctBy(shard => shard.Cell).Count();
         // If the prefix contains a hash tag, all keys map to one shard, so only one cell can be probed.
-        if (StoreKey.FromString($"{prefix}-0").CopyToKey().ShardHash == StoreKey.FromString($"{prefix}-1").CopyToKey().ShardHash)
+        if (StoreKey.FromString($"{prefix}-0").CopyToKey().HashSlot == StoreKey.FromString($"{prefix}-1").CopyToKey().HashSlot)
             cells = Math.Min(cells, 1);
         for (var i = 0; keys.Count < cells; i++)
         {

@@ -27,7 +27,10 @@ internal static class WarmUp
         PromoteStartupObjects();
         var placement = node.Configuration.Placement;
         var shard = placement.Map.GetShards(placement.Cell).FirstOrDefault();
-        var key = ReservedKeys.CreateInShard((uint)shard, [.. "first "u8, (byte)node.Settings.Self]);
+        var key = ReservedKeys.CreateInHashSlot(
+            HashSlots.GetFirst(shard, placement.Map.Shards.Count),
+            [.. "first "u8, (byte)node.Settings.Self]
+        );
         var value = "1"u8.ToArray();
         Operation[] operations =
         [

@@ -40,7 +40,7 @@ internal sealed class ReserveWorkload(Random random, RespTestClient redis, Firec
             8 => SendAsync(new Key(stored), Operation.Fence, isRetry: true),
             9 => SendAsync(absent, Operation.Delete()),
             10 => SendAsync(slot, Operation.Put([.. new CommitRecord(1, []).Encode(), .. put.Value!])),
-            11 => SendAsync(TransactionKeys.ForBackupList(random.Next()), put),
+            11 => SendAsync(TransactionKeys.ForBackupList(random.Next(HashSlots.Count), HashSlots.Count), put),
             12 => SendAsync(new PageAddress(absent, 1, 1).ToKey(), put with { FreesSpace = true }),
             _ => FinishWithoutCommitAsync(random.Next(2) == 0 ? absent : new Key(stored), put.Value!),
         };

@@ -114,7 +114,7 @@ internal static class CellChange
         {
             if (shard < 0 || shard >= map.Shards.Count || map.Shards[shard].Cell != own)
                 return (null, $"Cell {own} does not serve shard {shard}. Send the command to the cell that does.");
-            if (shard == map.PinnedShard)
+            if (shard == ClusterMap.PinnedShard)
                 return (null, $"Shard {shard} stores the configuration of each cell and cannot move. Choose another shard.");
         }
         return (map.Seal(shards, target, epoch), $"{shards.Distinct().Count()} shards move from cell {own} to cell {target}.");

@@ -30,7 +30,7 @@ internal static class ShardBalance
                     target.Key,
                     [
                         .. map.GetShards(source.Key)
-                            .Where(shard => shard != map.PinnedShard)
+                            .Where(shard => shard != ClusterMap.PinnedShard)
                             .TakeLast(Math.Min(source.Value, -target.Value)),
                     ]
                 )

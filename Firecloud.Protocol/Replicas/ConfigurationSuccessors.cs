@@ -46,7 +46,7 @@ internal static class ConfigurationSuccessors
         if (!placement.IsEmptyOrOutdated && rules.Suspension.MayHaveForgottenMove(placement, declaredClusterId))
             known = Suspend(known, PlacementStatus.Merging, declaredClusterId);
         // The surviving members may have accepted a later record without installing it.
-        var accepted = store.Get(placement.Map.PinnedShard, ConfigurationRecord.Key).Record.Value;
+        var accepted = store.Get(ClusterMap.PinnedShard, ConfigurationRecord.Key).Record.Value;
         var epoch = Math.Max(
             known.Configuration.Epoch,
             accepted is null ? 0 : ConfigurationCodec.Decode(accepted).Configuration.Epoch

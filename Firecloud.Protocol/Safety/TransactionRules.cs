@@ -83,5 +83,5 @@ internal class TransactionRules
     /// Returns a name for a new commit slot that hashes to the same shard as the given key, so that a transaction depends only on
     /// the cells that hold its keys. Mutation tests cover this rule with the mutant SlotInRandomCell.
     /// </summary>
-    public virtual UInt128 GetSlotName(Key key, UInt128 random) => ((UInt128)key.ShardHash << 96) | (random << 32 >> 32);
+    public virtual UInt128 GetSlotName(Key key, UInt128 random) => ((UInt128)key.HashSlot << 96) | (random << 32 >> 32);
 }

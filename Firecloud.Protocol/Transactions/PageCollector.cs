@@ -45,7 +45,7 @@ internal sealed class PageCollector(Key key, int shards, Rules rules, int maxLis
     /// <summary>Returns the phases of the garbage collection.</summary>
     public IEnumerable<Phase> Run()
     {
-        var backups = TransactionKeys.ForBackupList(key.Shard(shards));
+        var backups = TransactionKeys.ForBackupList(key.Shard(shards), shards);
         for (; _unlisted is not null; _candidates.Clear())
         {
             while (_unlisted is not null && _candidates.Count < maxListedPages)

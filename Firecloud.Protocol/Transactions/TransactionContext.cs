@@ -6,7 +6,7 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>A reserved key to which a transaction writes its commit record. One transaction uses it at a time.</summary>
-/// <param name="name">The name of the slot, which consists of a shard hash and 96 random bits.</param>
+/// <param name="name">The name of the slot, which consists of a hash slot and 96 random bits.</param>
 internal sealed class CommitSlot(UInt128 name)
 {
     public UInt128 Name => name;
@@ -58,6 +58,9 @@ internal sealed class TransactionContext(
 
     public SizeLimits Limits => getLimits();
 
+    /// <summary>Gets the number of shards. The cluster map must already be known.</summary>
+    public int Shards => getMap()!.Shards.Count;
+
     /// <summary>Gets the cluster map if it has several cells, and null otherwise.</summary>
     public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
 
@@ -80,8 +83,8 @@ internal sealed class TransactionContext(
     /// <summary>Returns a random number that other clients cannot predict.</summary>
     public UInt128 CreateRandomId() => createRandom();
 
-    /// <summary>Returns the key that lists the running backups of a key's shard. The cluster map must already be known.</summary>
-    public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(getMap()!.Shards.Count));
+    /// <summary>Returns the key that lists the running backups of a key's shard.</summary>
+    public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(Shards), Shards);
 
     /// <summary>Returns a pooled or new commit slot that is reachable whenever all of the given keys are reachable.</summary>
     public CommitSlot TakeSlot(IReadOnlyList<Key> keys)

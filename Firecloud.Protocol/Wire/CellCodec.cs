@@ -81,7 +81,7 @@ internal static class CellCodec
             cells.Zip(cells.Skip(1)).All(pair => pair.First.Id < pair.Second.Id)
             && ids.Contains(own)
             && (clusterId == 0 || cells[0] is { Id: 0, State: CellState.Active })
-            && shards[map.PinnedShard] == ShardLocation.Initial
+            && shards[ClusterMap.PinnedShard] == ShardLocation.Initial
             && shards.Length == (shardCount ?? shards.Length)
             && shards.All(shard => shard is { Cell: 0, Epoch: 0, Source: null } || IsValidLocation(shard, ids));
         return isValid

@@ -156,7 +156,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
         }
         var key = new Key(request.Key);
-        var claim = ReservedKeys.CreateInShard(key.ShardHash, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
+        var claim = ReservedKeys.CreateInHashSlot(key.HashSlot, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
         // Deduplication needs a lower bound for the PUT's version, so read the current version from the key's owner. The locally
         // known bound is too low if the shard has had no owner since a restart, which would make the PUT's outcome unknown.
         var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };

@@ -22,7 +22,7 @@ namespace Firecloud.Tests.Actors;
 public sealed class PageCollectorConversationTests : ConversationTestKit
 {
     private static readonly Key Key = GroupHarness.Key;
-    private static readonly Key Backups = TransactionKeys.ForBackupList(0);
+    private static readonly Key Backups = TransactionKeys.ForBackupList(0, shards: 1);
 
     private readonly Queue<object> _messages = new();
     private readonly GroupHarness _tree = new(maxValueBytes: 512);

@@ -183,7 +183,10 @@ public sealed class BalancerTests
         _map = CreateMap(Cells, shards: 1000);
         _map = _map with
         {
-            Shards = [.. Enumerable.Range(0, 1000).Select(s => new ShardLocation(s == _map.PinnedShard ? 0 : s % Cells, 1))],
+            Shards =
+            [
+                .. Enumerable.Range(0, 1000).Select(s => new ShardLocation(s == ClusterMap.PinnedShard ? 0 : s % Cells, 1)),
+            ],
         };
         foreach (var cell in _map.Cells.TakeLast(50).ToArray())
             _map = _map.With(cell with { State = CellState.Draining });

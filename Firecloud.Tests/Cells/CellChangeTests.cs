@@ -79,7 +79,7 @@ public sealed class CellChangeTests
         Assert.All(grown.Cells, cell => Assert.InRange(grown.GetShards(cell.Id).Count() - (shards / cells), 0, 1));
         Assert.False(drained.HasData(1));
         Assert.All(ShardBalance.GetSurpluses(drained).Values, surplus => Assert.Equal(0, surplus));
-        Assert.Equal(ShardLocation.Initial, drained.Shards[drained.PinnedShard]);
+        Assert.Equal(ShardLocation.Initial, drained.Shards[ClusterMap.PinnedShard]);
     }
 
     [Fact]

@@ -38,7 +38,7 @@ public sealed class CellHealthTests(ITestOutputHelper output) : MultiNodeTestKit
     {
         await StartClusterAsync(TestCells.FastMoves, spares: 4);
         await Cluster.AddCellAsync(1);
-        await Cluster.StartMoveAsync(new ShardMove(0, 1, [(Cluster.GetMap().PinnedShard + 1) % 256]));
+        await Cluster.StartMoveAsync(new ShardMove(0, 1, [(ClusterMap.PinnedShard + 1) % 256]));
         await Cluster.UntilMovesFinishedAsync();
         var (observer, log) = (TestCells.GetNodes(1 - cell)[0], CreateTestProbe());
         Cluster.System(observer).EventStream.Subscribe(log, typeof(Warning));

@@ -180,7 +180,7 @@ public sealed class ControlPlaneTests
         await cluster.AddCellAsync(1);
         await Task.WhenAll(TestCells.GetNodes(1).Select(cluster.CrashAsync));
         var map = cluster.GetMap();
-        await cluster.StartMoveAsync(new ShardMove(0, 1, [.. map.GetShards(0).Where(shard => shard != map.PinnedShard)]));
+        await cluster.StartMoveAsync(new ShardMove(0, 1, [.. map.GetShards(0).Where(shard => shard != ClusterMap.PinnedShard)]));
 
         await WarmUp.RunAsync(cluster.Node(0)).WaitAsync(TimeSpan.FromSeconds(30));
 

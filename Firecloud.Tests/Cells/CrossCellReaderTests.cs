@@ -25,7 +25,7 @@ public sealed class CrossCellReaderTests
     private static readonly ClusterMap Initial = ClusterMap
         .Create(7, 0, Create(0, 1))
         .With(new Cell(1, CellState.Active, Create(1, 1)));
-    private static readonly int Moving = 1 - Initial.PinnedShard;
+    private static readonly int Moving = 1 - ClusterMap.PinnedShard;
     private static readonly ClusterMap Sealed = Initial.Seal([Moving], 1, 2);
 
     // The cluster map at each step of a shard move: not started, in progress, finished, and moving back to cell 0.

@@ -240,7 +240,7 @@ public sealed class ReleasedDataTests : IDisposable
 
         void AddTransaction(Key key, ulong slotNumber, bool isCommitted)
         {
-            var id = new TransactionId(new UInt128((ulong)key.ShardHash << 32, slotNumber), Attempt: 1);
+            var id = new TransactionId(new UInt128((ulong)key.HashSlot << 32, slotNumber), Attempt: 1);
             var (created, locked) = (GetVersion(key, slotNumber * 10), GetVersion(key, slotNumber * 10 + 1));
             var commit = new CommitRecord(1, [new TransactionWrite(key, locked, Make.Bytes("new"), ValueKind.String, 0, 0)]);
             Write(

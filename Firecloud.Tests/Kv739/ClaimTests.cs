@@ -37,7 +37,10 @@ public sealed class ClaimTests
             Assert.Equal("OK [17] []", await client.RequestAsync(cluster.Ports[1], "PUT [k] [v] [17]"));
         }
         var claim = new PendingCall(
-            ReservedKeys.CreateInShard(new Key("k").ShardHash, System.Text.Encoding.ASCII.GetBytes($"kv739 {client.Address} 17")),
+            ReservedKeys.CreateInHashSlot(
+                new Key("k").HashSlot,
+                System.Text.Encoding.ASCII.GetBytes($"kv739 {client.Address} 17")
+            ),
             Operation.Get with
             {
                 ReturnsExpiry = true,

@@ -33,7 +33,7 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
         await client.Transactions.RunAsync([commit], null, CancellationToken.None);
         Assert.Equal(RefusalCode.BadRequest, commit.Results[0].Reason);
         await RunAsync(client, Slot, Operation.Put(new CommitRecord(1, writes).Encode()));
-        await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Put([1]));
+        await RunAsync(client, TransactionKeys.ForBackupList(0, shards: 1), Operation.Put([1]));
         // Forge the lock too: its commit slot version refers to a member that does not exist.
         var held = new TransactionLock(new TransactionId(1, 1), Make.Version(1, 1, node: 7), Priority: 1, TimeoutMs: 1);
         await RunAsync(client, new Key("a"), TransactionStep.CreateLock(held, waitPriority: 1));
@@ -56,13 +56,13 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
             NodeActor(1, ActorNames.SlotCleaner).Tell(Tick.Instance);
             Assert.Null((await RunAsync(client, Slot, Operation.Get)).Value);
         });
-        Assert.Equal([1], (await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Get)).Value);
+        Assert.Equal([1], (await RunAsync(client, TransactionKeys.ForBackupList(0, shards: 1), Operation.Get)).Value);
     }
 
     [Fact]
     public void Range_reads_and_watches_exclude_internal_transaction_keys_even_when_a_client_requests_them()
     {
-        foreach (var key in new[] { Slot, TransactionKeys.ForBackupList(0) })
+        foreach (var key in new[] { Slot, TransactionKeys.ForBackupList(0, shards: 1) })
         {
             Assert.True(ReservedKeys.Contains(key)); // Scans and exports skip all reserved keys.
             Assert.False(RangeScope.Unrestricted.Contains(key));

@@ -31,7 +31,10 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
             ["FLUSHALL"],
         ];
         await redis.PipelineAsync([.. "abcd".Select(key => Push($"{key}", 100))]);
-        var backups = TransactionKeys.ForBackupList(new Key("a").Shard(Cluster.Node(0).Configuration.Shards));
+        var backups = TransactionKeys.ForBackupList(
+            new Key("a").Shard(Cluster.Node(0).Configuration.Shards),
+            Cluster.Node(0).Configuration.Shards
+        );
         var registration = new Phase([(backups, Put("crashed").WithExpiryOf(0, leaseMs: 1))], TimeoutMs);
         await LocalClient(1).Transactions.RunAsync([registration], null, CancellationToken.None);
         await AwaitAllStatusesAsync(status => status.Counters["storedKeys"] is >= 4 and < 100);

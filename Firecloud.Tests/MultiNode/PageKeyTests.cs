@@ -27,7 +27,10 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
         await using var redis = await Cluster.ConnectAsync();
         var (client, key) = (RemoteClient(1), new Key(new string('k', 64 << 10)));
         var (longest, value) = (PageKeys.Create(key, 1, 1), new byte[(1 << 20) + 100]);
-        var backups = TransactionKeys.ForBackupList(key.Shard(Cluster.Node(0).Configuration.Shards));
+        var backups = TransactionKeys.ForBackupList(
+            key.Shard(Cluster.Node(0).Configuration.Shards),
+            Cluster.Node(0).Configuration.Shards
+        );
         Phase[] phases =
         [
             new([(backups, Make.Put("postpones garbage collection"))], TimeoutMs),

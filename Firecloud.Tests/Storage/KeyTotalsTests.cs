@@ -31,7 +31,7 @@ public sealed class KeyTotalsTests : IDisposable
                 StoreFixture.Put(store, new Key(name), expiring);
             StoreFixture.Put(store, new Key("plain"), StoreFixture.Value(2, "v"));
             StoreFixture.Put(store, new Key("locked"), new Record { Version = version with { Sequence = 2 }, Lock = held });
-            StoreFixture.Put(store, TransactionKeys.ForBackupList(0), expiring);
+            StoreFixture.Put(store, TransactionKeys.ForBackupList(0, shards: 1), expiring);
             await store.SyncAsync();
         }
         using var reopened = _fixture.Open();

@@ -126,6 +126,12 @@ internal static class CellMessageSamples
     private static Placement Placement(uint epoch = 9, CellState state = CellState.Draining)
     {
         var map = ClusterMap.Create(7, 0, Members).With(new Cell(3, state, Members));
-        return new Placement(3, map.Seal([(map.PinnedShard + 1) % 4], 3, epoch) with { Balancer = (5, BalancerMode.Paused) });
+        return new Placement(
+            3,
+            map.Seal([(ClusterMap.PinnedShard + 1) % 4], 3, epoch) with
+            {
+                Balancer = (5, BalancerMode.Paused),
+            }
+        );
     }
 }

@@ -41,10 +41,10 @@ internal readonly struct Key : IEquatable<Key>
     /// cluster.
     /// </summary>
     /// <param name="shards">The number of shards in the cluster.</param>
-    public int Shard(int shards) => (int)(ShardHash % (uint)shards);
+    public int Shard(int shards) => HashSlots.ToShard(HashSlot, shards);
 
-    /// <summary>Gets the number that selects the shard. Keys with the same hash tag have the same number.</summary>
-    public uint ShardHash => (uint)(_hash >> 32);
+    /// <summary>Gets the <see cref="HashSlots">hash slot</see>, which selects the shard.</summary>
+    public int HashSlot => (int)(_hash >> KeyHash.SlotShift);
 
     /// <summary>Gets the index of the leaf that contains this key in its shard's Merkle tree.</summary>
     public int Leaf => (int)(_hash >> 8 & (KeyHash.LeafCount - 1));

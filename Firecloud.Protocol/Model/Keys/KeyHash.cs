@@ -4,7 +4,7 @@ using System.IO.Hashing;
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Computes the hash of a key. The high 32 bits select the shard, and related keys share them. The low 32 bits always depend on
+/// Computes the hash of a key. The high 14 bits are the hash slot, which related keys share. The low 50 bits always depend on
 /// the whole key, so related keys still spread over the leaves of the Merkle tree and over the caches.
 /// </summary>
 internal static class KeyHash
@@ -12,24 +12,21 @@ internal static class KeyHash
     /// <summary>The number of hash buckets (Merkle tree leaves) per shard.</summary>
     public const int LeafCount = 64;
 
-    public static ulong Compute(ReadOnlySpan<byte> key)
+    public const int SlotShift = 64 - HashSlots.Bits;
+
+    public static ulong Compute(ReadOnlySpan<byte> key) =>
+        ((ulong)GetHashSlot(key) << SlotShift) | (XxHash3.HashToUInt64(key) & ((1UL << SlotShift) - 1));
+
+    private static int GetHashSlot(ReadOnlySpan<byte> key)
     {
-        var hash = XxHash3.HashToUInt64(key);
-        if (key[0] == 0 && BinaryPrimitives.TryReadUInt32BigEndian(GetExplicitHash(key), out var shardHash))
-            return ((ulong)shardHash << 32) | (uint)hash;
-        var tag = GetTag(key[0] == 0 ? LockNames.TrimPrefix(PageKeys.GetCollectionKey(key)) : key);
-        return tag.Length == key.Length ? hash : (XxHash3.HashToUInt64(tag) >> 32 << 32) | (uint)hash;
+        if (key[0] != 0)
+            return HashSlots.Compute(key);
+        if (BinaryPrimitives.TryReadUInt32BigEndian(GetExplicitSlot(key), out var hashSlot))
+            return (int)(hashSlot % HashSlots.Count); // Clients choose the names of commit slots.
+        return HashSlots.Compute(LockNames.TrimPrefix(PageKeys.GetCollectionKey(key)));
     }
 
-    // Returns the hash tag as Redis defines it: the bytes between the first '{' and the next '}', or the whole key if there are
-    // no such bytes.
-    private static ReadOnlySpan<byte> GetTag(ReadOnlySpan<byte> key)
-    {
-        var start = key.IndexOf((byte)'{') + 1;
-        return start > 0 && key[start..].IndexOf((byte)'}') is > 0 and var length ? key.Slice(start, length) : key;
-    }
-
-    private static ReadOnlySpan<byte> GetExplicitHash(ReadOnlySpan<byte> key) =>
+    private static ReadOnlySpan<byte> GetExplicitSlot(ReadOnlySpan<byte> key) =>
         key.StartsWith(TransactionKeys.SlotPrefix) ? key[TransactionKeys.SlotPrefix.Length..]
         : key.StartsWith(ReservedKeys.InShardPrefix) ? key[ReservedKeys.InShardPrefix.Length..]
         : [];

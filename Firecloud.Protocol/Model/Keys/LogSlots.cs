@@ -8,7 +8,7 @@ internal static class LogSlots
     /// <summary>The shard that contains all log slots.</summary>
     public const int Shard = 0;
 
-    private static readonly Key Prefix = ReservedKeys.CreateInShard(Shard, "log"u8);
+    private static readonly Key Prefix = ReservedKeys.CreateInHashSlot(0, "log"u8);
 
     public static IReadOnlyList<Key> Keys { get; } =
     [.. Enumerable.Range(0, Count).Select(i => new Key([.. Prefix.Span, (byte)i]))];

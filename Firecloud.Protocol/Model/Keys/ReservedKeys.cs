@@ -12,7 +12,7 @@ internal static class ReservedKeys
 
     /// <summary>
     /// Gets the prefix of reserved keys that are placed in a specific shard. The four bytes after the prefix are used as the
-    /// <see cref="Key.ShardHash"/>.
+    /// <see cref="Key.HashSlot"/>.
     /// </summary>
     public static ReadOnlySpan<byte> InShardPrefix => "\0firecloud\0shard\0"u8;
 
@@ -30,13 +30,11 @@ internal static class ReservedKeys
     /// <param name="name">The name that follows the prefix.</param>
     public static Key Create(string name) => new([.. Prefix, .. Encoding.UTF8.GetBytes(name)]);
 
-    /// <summary>
-    /// Creates a reserved key with the given <see cref="Key.ShardHash"/>. Pass a shard index to place the key in that shard.
-    /// </summary>
-    public static Key CreateInShard(uint shardHash, ReadOnlySpan<byte> name)
+    /// <summary>Creates a reserved key with the given <see cref="Key.HashSlot"/>.</summary>
+    public static Key CreateInHashSlot(int hashSlot, ReadOnlySpan<byte> name)
     {
         byte[] key = [.. InShardPrefix, .. stackalloc byte[sizeof(uint)], .. name];
-        BinaryPrimitives.WriteUInt32BigEndian(key.AsSpan(InShardPrefix.Length), shardHash);
+        BinaryPrimitives.WriteInt32BigEndian(key.AsSpan(InShardPrefix.Length), hashSlot);
         return new Key(key);
     }
 }

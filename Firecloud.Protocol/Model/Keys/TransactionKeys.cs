@@ -9,7 +9,7 @@ internal static class TransactionKeys
 
     /// <summary>
     /// Gets the prefix of the commit slots, which are the keys that store the outcomes of transactions. The name of a slot starts
-    /// with its <see cref="Key.ShardHash"/>.
+    /// with its <see cref="Key.HashSlot"/>.
     /// </summary>
     public static ReadOnlySpan<byte> SlotPrefix => "\0firecloud\0txn\0"u8;
 
@@ -34,7 +34,8 @@ internal static class TransactionKeys
         key.Length == SlotPrefix.Length + SlotNameBytes && key.StartsWith(SlotPrefix);
 
     /// <summary>Returns the key that lists the running backups of a shard.</summary>
-    public static Key ForBackupList(int shard) => ReservedKeys.CreateInShard((uint)shard, BackupListName);
+    public static Key ForBackupList(int shard, int shards) =>
+        ReservedKeys.CreateInHashSlot(HashSlots.GetFirst(shard, shards), BackupListName);
 
     /// <summary>Returns true if the key lists the running backups of a shard.</summary>
     public static bool IsBackupList(Key key) =>

@@ -96,10 +96,9 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     public IEnumerable<Cell> LiveCells => Cells.Where(cell => cell.State != CellState.Removed);
 
     /// <summary>
-    /// Gets the shard of the configuration key. Every cell stores its own configuration in this shard, so the shard's other keys
-    /// always remain in cell 0.
+    /// The shard in which every cell stores its own configuration and commit log. Its other keys always remain in cell 0.
     /// </summary>
-    public int PinnedShard => ConfigurationRecord.Key.Shard(Shards.Count);
+    public const int PinnedShard = LogSlots.Shard;
 
     /// <summary>Creates a map in which no shard has moved.</summary>
     public static ClusterMap Create(ulong clusterId, int cell, Configuration configuration) =>

@@ -141,7 +141,7 @@ internal sealed record Placement(int Cell, ClusterMap Map)
         && (AwaitsRestore || Map.Shards[shard].Source is not null);
 
     /// <summary>Returns true if the cell's replicas must keep the records of a shard.</summary>
-    public bool Stores(int shard) => GetRole(shard) != ShardRole.Absent || shard == Map.PinnedShard;
+    public bool Stores(int shard) => GetRole(shard) != ShardRole.Absent || shard == ClusterMap.PinnedShard;
 
     /// <summary>
     /// Returns the epoch in which the shard was last moved to this cell, or 0 if the shard has never been moved here or is not

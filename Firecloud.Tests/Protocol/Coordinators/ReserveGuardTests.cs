@@ -28,7 +28,7 @@ public sealed class ReserveGuardTests
         Assert.Equal(ReplyStatus.DiskFull, Run(4, Lock));
         Assert.Equal(ReplyStatus.DiskFull, Run(5, Operation.Delete(returnsOld: true)));
         Assert.Equal(ReplyStatus.DiskFull, Run(6, Operation.Delete(), new Key("absent")));
-        Assert.Equal(ReplyStatus.DiskFull, Run(7, Make.Put("v"), TransactionKeys.ForBackupList(0)));
+        Assert.Equal(ReplyStatus.DiskFull, Run(7, Make.Put("v"), TransactionKeys.ForBackupList(0, shards: 1)));
         Assert.Equal(ReplyStatus.Done, Run(8, Operation.Get));
         Assert.Equal(ReplyStatus.Done, Run(9, Operation.Put(CommitRecord.Empty), TransactionKeys.ForSlot(1)));
         Assert.Equal(ReplyStatus.Done, Run(10, Operation.Delete()));

@@ -1,4 +1,3 @@
-using System.IO.Hashing;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -19,16 +18,16 @@ public sealed class HashTagTests
     [InlineData("plain", "plain")]
     public void Keys_and_lock_names_are_sharded_by_the_Redis_hash_tag_rule(string name, string hashed)
     {
-        var expected = (uint)(XxHash3.HashToUInt64(Make.Bytes(hashed)) >> 32);
-        Assert.Equal(expected, new Key(name).ShardHash);
-        Assert.Equal(expected, new Key(LockNames.ToKey(Make.Bytes(name))).ShardHash);
+        var expected = HashSlots.Compute(Make.Bytes(hashed));
+        Assert.Equal(expected, new Key(name).HashSlot);
+        Assert.Equal(expected, new Key(LockNames.ToKey(Make.Bytes(name))).HashSlot);
     }
 
     [Fact]
     public void Keys_with_the_same_hash_tag_spread_over_Merkle_tree_leaves_and_have_distinct_hashes()
     {
         var keys = Enumerable.Range(0, 100_000).Select(i => new Key($"{{tag}}{i}")).ToArray();
-        Assert.Single(keys.DistinctBy(key => key.Shard(65536)));
+        Assert.Single(keys.DistinctBy(key => key.Shard(HashSlots.Count)));
         Assert.All(keys.CountBy(key => key.Leaf), leaf => Assert.InRange(leaf.Value, 1400, 1750));
         Assert.InRange(keys.DistinctBy(key => key.Hash).Count(), 99_990, 100_000);
     }
@@ -36,9 +35,9 @@ public sealed class HashTagTests
     [Fact]
     public void Reserved_keys_stay_in_their_shard_when_their_bytes_contain_braces()
     {
-        const uint Braces = 0x7B41_7D05;
-        Assert.Equal(Braces, TransactionKeys.ForSlot((UInt128)Braces << 96).ShardHash);
-        Assert.Equal(Braces, ReservedKeys.CreateInShard(Braces, "{a}"u8).ShardHash);
-        Assert.All(Enumerable.Range(0, 256), shard => Assert.Equal(shard, TransactionKeys.ForBackupList(shard).Shard(256)));
+        const int Braces = 0x7B41_7D05;
+        Assert.Equal(Braces % HashSlots.Count, TransactionKeys.ForSlot((UInt128)Braces << 96).HashSlot);
+        Assert.Equal(Braces % HashSlots.Count, ReservedKeys.CreateInHashSlot(Braces, "{a}"u8).HashSlot);
+        Assert.All(Enumerable.Range(0, 256), shard => Assert.Equal(shard, TransactionKeys.ForBackupList(shard, 256).Shard(256)));
     }
 }

@@ -107,7 +107,7 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
         if (location.Source is not null && !_random.OneIn(6))
             return;
         var source = _random.OneIn(10) ? _random.Next(count) : location.Cell;
-        int[] shards = _random.OneIn(3) ? [.. map.GetShards(source).Where(s => s != map.PinnedShard)] : [shard];
+        int[] shards = _random.OneIn(3) ? [.. map.GetShards(source).Where(s => s != ClusterMap.PinnedShard)] : [shard];
         cells.Faults.OnMoveRequested();
         Execute(
             source,

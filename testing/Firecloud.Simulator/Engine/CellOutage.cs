@@ -26,7 +26,7 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
 
     /// <summary>Assigns shards to cells round-robin, starting with the pinned shard (which never moves) in cell 0.</summary>
     public static int GetCell(ClusterMap map, int shard, int cellCount) =>
-        (shard + map.Shards.Count - map.PinnedShard) % cellCount;
+        (shard + map.Shards.Count - ClusterMap.PinnedShard) % cellCount;
 
     public void Start()
     {

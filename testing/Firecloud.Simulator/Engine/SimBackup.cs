@@ -124,7 +124,11 @@ internal sealed class SimBackup(Simulation simulation, TreeWorkload workload)
 
     private IEnumerable<Phase> UpdateLists(Predicate<List<RunningBackup>> tryChange, bool mustSucceed)
     {
-        var gets = CreateGets(Enumerable.Range(0, simulation.Options.Shards).Select(TransactionKeys.ForBackupList));
+        var gets = CreateGets(
+            Enumerable
+                .Range(0, simulation.Options.Shards)
+                .Select(shard => TransactionKeys.ForBackupList(shard, simulation.Options.Shards))
+        );
         yield return gets;
         List<(Key, Operation)> requests = [];
         foreach (var ((key, _), read) in gets.Requests.Zip(gets.Results))

@@ -75,7 +75,7 @@ internal sealed class SimCells
     /// </summary>
     public Key[] ChooseKeys()
     {
-        var (shards, pinned) = (Map.Shards.Count, Map.PinnedShard);
+        var (shards, pinned) = (Map.Shards.Count, ClusterMap.PinnedShard);
         if (_options.HasOutage)
             return [.. CandidateKeys.DistinctBy(key => key.Shard(shards)).OrderBy(key => Map.Locate(key).Cell)];
         Key[] keys = [.. CandidateKeys.Where(key => key.Shard(shards) != pinned).Take(_simulation.Options.Keys)];
@@ -187,7 +187,7 @@ internal sealed class SimCells
     private ShardLocation ChooseFirstLocation(int shard) =>
         _options.HasOutage && CellOutage.GetCell(Map, shard, _options.Votes.Length) is > 0 and var cell
             ? new ShardLocation(cell, Configuration.FirstEpoch)
-        : _options.StartsSpread && shard != Map.PinnedShard
+        : _options.StartsSpread && shard != ClusterMap.PinnedShard
             ? new ShardLocation(_simulation.Random.Next(_options.Votes.Length), Configuration.FirstEpoch)
         : ShardLocation.Initial;
 

@@ -187,7 +187,7 @@ internal sealed class Workload(Simulation simulation)
             // Use no lower version bound in the pinned shard. The versions that a cell knows in that shard belong to its
             // configuration record, and do not apply to other keys.
             var floor =
-                _random.OneIn(2) || key.Shard(options.Shards) == simulation.Cells?.Map.PinnedShard
+                _random.OneIn(2) || key.Shard(options.Shards) == (simulation.Cells is null ? -1 : ClusterMap.PinnedShard)
                     ? RecordVersion.None
                     : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
             clientOperation.SharedRequest = (new RequestId(0xC11E47, ++_sharedRequestCount), floor);
