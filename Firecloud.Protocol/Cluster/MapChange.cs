@@ -22,6 +22,10 @@ internal static class MapChange
         return Apply(record, placement, rules);
     }
 
+    /// <summary>Returns the configuration record that pauses or resumes the commit log in a new epoch.</summary>
+    public static ConfigurationRecord SetLogPaused(ConfigurationRecord record, bool isPaused, Rules? rules = null) =>
+        Apply(record, record.Configuration.Placement with { IsLogPaused = isPaused }, rules);
+
     /// <summary>
     /// Returns the next configuration record, which stores the given placement (the cell's number, status and cluster map).
     /// Changing the status also starts a new epoch.

@@ -51,6 +51,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     private long _reReplicationStartedMs;
     private MemberSet _activeMembers;
     private long _nowMs;
+    private long? _epochStartMs;
     private long _lastPollMs = long.MinValue / 2;
     private StepState _state;
     private (ConfigurationRecord? Record, long AtMs) _lastBroadcast;
@@ -91,6 +92,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// </summary>
     public int MinMoveDurationMs { get; init; }
 
+    /// <summary>Gets the time after which a pause of the commit log counts as abandoned, in milliseconds.</summary>
+    public int MaxLogPauseMs { get; init; } = 2 * RequestTimeoutMs;
+
     /// <summary>Gets the limits for streaming records during a re-replication.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
 
@@ -112,6 +116,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         if (installed.Configuration.Epoch != _record.Configuration.Epoch || !installed.HasUnfinishedWork || hasNewTarget)
             _reReplication = null;
         _reReplication?.Ingests?.OnMapChanged(installed.Configuration.Placement.Map);
+        if (installed.Configuration.Epoch != _record.Configuration.Epoch)
+            _epochStartMs = null;
         _record = installed;
         _lastPollMs = long.MinValue / 2;
         if (PendingUpdate is not null && !PendingUpdate.IsNewerThan(installed))
@@ -124,6 +130,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public void OnTick(long nowMs, MemberSet activeMembers)
     {
         _nowMs = nowMs;
+        _epochStartMs ??= nowMs;
         _activeMembers = activeMembers;
         if (!IsPreferredMember)
             return;
@@ -174,8 +181,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     }
 
     /// <summary>
-    /// Commits an operator's membership command to the configuration record. This only starts the change, which may then be
-    /// carried out by another node.
+    /// Commits an operator's command to the configuration record. This only starts the change, which may then be carried out by
+    /// another node. A command that seals shards first pauses the commit log, and is then planned again.
     /// </summary>
     /// <param name="change">
     /// A function that computes the next record from the latest committed record, or returns null to reject the command.
@@ -184,10 +191,22 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public void ProposeChange(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<ChangeOutcome> onCompleted) =>
         ReadRecord(read =>
         {
-            if (LearnNewestRecord(read) is { } newest && change(newest) is { } next)
-                CommitRecord(newest, read.Version, next, onCompleted);
-            else
+            if (LearnNewestRecord(read) is not { } newest || change(newest) is not { } next)
                 onCompleted(ChangeOutcome.Refused);
+            else if (newest.Configuration.Placement.IsExporting || !next.Configuration.Placement.IsExporting)
+                CommitRecord(newest, read.Version, next, onCompleted);
+            else if (newest.Configuration.Placement.IsLogPaused)
+                CommitSeal(newest, read.Version, next, onCompleted);
+            else
+                CommitRecord(newest, read.Version, MapChange.SetLogPaused(newest, true, _rules), OnPaused);
+
+            void OnPaused(ChangeOutcome outcome)
+            {
+                if (outcome == ChangeOutcome.Committed)
+                    ProposeChange(change, onCompleted);
+                else
+                    onCompleted(ChangeOutcome.Refused);
+            }
         });
 
     /// <summary>Commits a change to this cell's copy of the cluster map.</summary>
@@ -266,6 +285,11 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
                 : step.Record;
         if (exporting is not null && _reReplication!.IsDone)
             next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
+        if (
+            newest.Configuration.Placement is { IsLogPaused: true, IsSuspended: false }
+            && _nowMs - _epochStartMs >= MaxLogPauseMs
+        )
+            next ??= MapChange.SetLogPaused(newest, false, _rules);
         if (next is null)
             return;
         Transition(StepState.Idle, StepState.Committing);
@@ -303,6 +327,15 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         PublishIfNewer(stored); // The member that committed the record may have failed before it could publish it.
         return stored;
     }
+
+    // The write needs an open shard of the paused epoch, so its success proves that the commit log is empty.
+    private void CommitSeal(
+        ConfigurationRecord paused,
+        RecordVersion version,
+        ConfigurationRecord seal,
+        Action<ChangeOutcome> onCompleted
+    ) =>
+        CommitRecord(paused, version, seal.WithPlacement(seal.Configuration.Placement with { IsLogPaused = false }), onCompleted);
 
     private void CommitRecord(
         ConfigurationRecord current,

@@ -44,7 +44,7 @@ internal sealed class Admission(Proposer proposer)
         var owner = GetOwner(request);
         var ballot = owner.Ballot;
         var seen = owner.HighestSeen;
-        var wasHandingOver = _context.HandOvers.Contains(owner.Shard);
+        var wasHandingOver = _context.HandOvers.IsActive;
         var affected = GetAffected(owner);
         origin.IsForwardable = CanForward(request);
         proposer.Submit(request, origin);
@@ -52,7 +52,7 @@ internal sealed class Admission(Proposer proposer)
             return;
         // Count a request towards the takeover rate limit only if it changed the ballot. Otherwise, unsuccessful requests could
         // block other clients.
-        var hasClaimed = !wasHandingOver && _context.HandOvers.Contains(owner.Shard);
+        var hasClaimed = !wasHandingOver && _context.HandOvers.IsActive;
         if (owner.Ballot != ballot || hasClaimed)
             _lastTakeoverMs[(affected, false)] = _context.NowMs;
         var raisesRemoteBallot = !owner.IsOwner && owner.HighestSeen != seen && CanForward(request);
@@ -149,7 +149,7 @@ internal sealed class Admission(Proposer proposer)
         var isHigher = requiredBallot > owner.HighestSeen;
         var highestBallot = isHigher ? requiredBallot : owner.HighestSeen;
         var isRemoteOwner = _context.Reachability.ShouldRedirect(
-            owner == owner.Governing ? highestBallot : owner.Governing.HighestSeen,
+            owner == _context.Log.Owner ? highestBallot : _context.Log.Owner.HighestSeen,
             request
         );
         var raisesLocalBallot = owner.IsOwner ? isHigher : !isRemoteOwner;
@@ -164,7 +164,7 @@ internal sealed class Admission(Proposer proposer)
         || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
 
     // Taking a shard also takes the commit log, and with it all other shards.
-    private static ShardOwner GetAffected(ShardOwner owner) => owner.Governing.IsOwner ? owner : owner.Governing;
+    private ShardOwner GetAffected(ShardOwner owner) => _context.Log.Owner.IsOwner ? owner : _context.Log.Owner;
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
@@ -175,7 +175,7 @@ internal sealed class Admission(Proposer proposer)
     {
         var request = origin.Request;
         var gateway = origin.Gateway;
-        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner.Governing.HighestSeen, request))
+        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(_context.Log.Owner.HighestSeen, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
@@ -183,7 +183,7 @@ internal sealed class Admission(Proposer proposer)
                 origin,
                 CreateReply(request, ReplyStatus.Redirect) with
                 {
-                    Ballot = owner.Governing.HighestSeen,
+                    Ballot = _context.Log.Owner.HighestSeen,
                 }
             );
             return;

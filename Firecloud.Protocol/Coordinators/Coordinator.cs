@@ -193,8 +193,8 @@ internal sealed class Coordinator
     {
         var mustClaim = epoch > Epoch && _onPaused is null && _limits.Proposer.HandOverTimeoutMs > 0;
         _onPaused = onPaused;
-        for (var shard = 0; mustClaim && shard < _configuration.Shards; shard++)
-            _context.HandOvers.ClaimForNextEpoch(Proposer.GetOwner(shard));
+        if (mustClaim)
+            _context.HandOvers.ClaimForNextEpoch();
     }
 
     /// <summary>Refuses remote requests from now on, and gives up all shards when no write is in flight.</summary>
@@ -281,13 +281,13 @@ internal sealed class Coordinator
         }
     }
 
-    /// <inheritdoc cref="Proposer.OnHandOvers"/>
+    /// <inheritdoc cref="HandOverTracker.OnMessage"/>
     public void OnHandOvers(HandOverBatch batch)
     {
         // The members end a warm-up at slightly different times. Follow the first, or the shards would move back and forth.
-        if (batch.Claims.Count > 0 && _view.WarmingUp.Contains(batch.From))
+        if (!batch.Claim.IsNone && _view.WarmingUp.Contains(batch.From))
             SetReachable(_view.Members, _view.Suspected, _view.Demoted, _view.WarmingUp.Without(batch.From));
-        Proposer.OnHandOvers(batch);
+        _context.HandOvers.OnMessage(batch);
     }
 
     /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
@@ -481,7 +481,7 @@ internal sealed class Coordinator
     {
         var requests = Gateway.Outbox[_self];
         var replies = Proposer.Outbox.Replies;
-        _context.Log?.Advance();
+        _context.Log.Advance();
         while (requests.Count > 0 || replies.Count > 0)
         {
             foreach (var request in Drain(requests))
@@ -494,7 +494,7 @@ internal sealed class Coordinator
                     Gateway.OnReply(_self, reply);
             }
             _clientRequests.StartWaiting(_context.NowMs);
-            _context.Log?.Advance();
+            _context.Log.Advance();
         }
     }
 

@@ -24,7 +24,6 @@ namespace Firecloud.Protocol.Coordinators;
 /// </summary>
 internal sealed class Proposer
 {
-    private readonly ShardOwner?[] _shards;
     private readonly CrashVectorInterner _crashVectors;
     private readonly TombstonePurger _purger;
 
@@ -37,11 +36,8 @@ internal sealed class Proposer
     private Proposer(ProposerContext context)
     {
         Context = context;
-        _shards = new ShardOwner?[Configuration.Shards];
         _purger = new TombstonePurger(Context);
         _crashVectors = new CrashVectorInterner(Configuration.Members.Count);
-        if (context.Limits.LogSlots > 0 && Configuration.Placement.HasCommitLog)
-            context.Log = new CommitLog(context, GetOwner);
     }
 
     public ProposerContext Context { get; }
@@ -52,12 +48,12 @@ internal sealed class Proposer
 
     public int PendingPurgeCount => _purger.PendingCount;
 
-    public int OwnedShardCount => _shards.Count(s => s is { IsOwner: true });
+    public int OwnedShardCount => Context.OwnedShards.Count();
 
     /// <inheritdoc cref="ShardOwner.HasUndecidedWrites"/>
-    public bool HasUndecidedWrites => Context.Log?.HasUndecidedWrites ?? _shards.Any(s => s is { HasUndecidedWrites: true });
+    public bool HasUndecidedWrites => Context.Log.HasUndecidedWrites;
 
-    public int CachedKeyCount => _shards.Sum(s => s?.CachedKeyCount ?? 0);
+    public int CachedKeyCount => Context.OwnedShards.Sum(shard => shard.CachedKeyCount);
 
     private Configuration Configuration => Context.Configuration;
 
@@ -82,17 +78,16 @@ internal sealed class Proposer
         Calls.HedgedReads.Window.Clear();
         if (!Reachability.HasQuorum)
             OnQuorumLost();
-        else if (Reachability.IsDemoted)
-            ReleaseAll();
+        else if (Reachability.IsDemoted && Context.Log.Owner.IsOwner)
+            Context.HandOvers.Release(claimants: [], successor: Ballot.None);
         Calls.HedgedReads.Hedge();
         if (reconnected.IsEmpty)
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
         // Announce the latest chosen version of every owned shard, because a reconnected member has missed the announcements.
         // Its gateway needs recent versions to determine whether a retried request was already applied.
-        foreach (var owner in _shards)
-            if (owner is { IsOwner: true })
-                Outbox.Announce(owner);
+        foreach (var owner in Context.OwnedShards)
+            Outbox.Announce(owner);
     }
 
     /// <summary>Starts executing a request from a gateway, or rejects it if the node is overloaded or has no quorum.</summary>
@@ -137,20 +132,7 @@ internal sealed class Proposer
         Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
 
     /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>
-    public void StepDownAll()
-    {
-        foreach (var owner in _shards)
-            owner?.StepDown();
-    }
-
-    /// <summary>Handles the claims and releases of another coordinator.</summary>
-    public void OnHandOvers(HandOverBatch batch)
-    {
-        foreach (var claim in batch.Claims)
-            Context.HandOvers.Release(GetOwner(claim.Shard), [batch.From], claim.Ballot);
-        foreach (var shard in batch.Releases)
-            Context.HandOvers.OnReleased(batch.From, shard);
-    }
+    public void StepDownAll() => Context.Log.Owner.StepDown();
 
     /// <summary>Submits the requests whose shards have been handed over. Call this method after each batch of inputs.</summary>
     public void ResumeHeldRequests()
@@ -170,16 +152,16 @@ internal sealed class Proposer
         StepDownAll();
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
-        foreach (var (request, origin) in Context.HandOvers.GetHeld())
+        foreach (var (request, origin) in Context.HandOvers.Held)
             Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.BallotMismatch));
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
-        for (var shard = 0; shard < _shards.Length; shard++)
+        for (var shard = 0; shard < Configuration.Shards; shard++)
         {
             // Carry the highest ballot into the new epoch, so that the node knows that the shard had an earlier owner. For a
             // short time after taking over such a shard, the node reads each record before overwriting it. The read preserves
             // the record's request IDs, which are needed to detect retries from the previous epoch.
-            if (_shards[shard] is { HighestSeen.IsNone: false } owner)
+            if (GetOwner(shard) is { HighestSeen.IsNone: false } owner)
                 next.ObserveBallot(shard, owner.HighestSeen);
         }
         return next;
@@ -262,13 +244,11 @@ internal sealed class Proposer
     public static bool CanUseQuorumRead(Request request, ShardOwner owner) =>
         request.Operation.IsGet && !owner.ServesGets && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
 
-    /// <summary>
-    /// Returns this node's state for a shard, creating it if necessary. The node does not necessarily own the shard.
-    /// </summary>
-    public ShardOwner GetOwner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
+    /// <inheritdoc cref="ProposerContext.GetOwner"/>
+    public ShardOwner GetOwner(int shard) => Context.GetOwner(shard);
 
     /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
-    public bool Owns(int shard) => _shards[shard] is { IsOwner: true };
+    public bool Owns(int shard) => GetOwner(shard).IsOwner;
 
     // Creates the reply for a shard that this cell does not serve. Even a suspended cell redirects the gateway if the cluster map
     // assigns the shard to another cell.
@@ -293,18 +273,9 @@ internal sealed class Proposer
         if (!Configuration.Placement.Serves(key, owner.Shard))
             return false;
         var isResponsible = owner.IsOwner || Reachability.IsPreferredOwner;
-        if (!isResponsible || !Reachability.HasQuorum || Calls.IsHalfFull || Context.HandOvers.Contains(owner.Shard))
+        if (!isResponsible || !Reachability.HasQuorum || Calls.IsHalfFull || Context.HandOvers.IsActive)
             return false;
-        return owner.IsOwner || !Context.HandOvers.TryClaim(owner);
-    }
-
-    private void ReleaseAll()
-    {
-        foreach (var owner in _shards)
-        {
-            if (owner is { IsOwner: true })
-                Context.HandOvers.Release(owner, claimants: [], successor: Ballot.None);
-        }
+        return owner.IsOwner || !Context.HandOvers.TryClaim();
     }
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
@@ -463,8 +434,7 @@ internal sealed class Proposer
 
     private void OnQuorumLost()
     {
-        foreach (var owner in _shards)
-            owner?.OnQuorumLost();
+        Context.Log.Owner.OnQuorumLost();
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.NoQuorum);
     }
@@ -477,7 +447,7 @@ internal sealed class Proposer
             Status = status,
             Shard = shard,
             Ballot = GetOwner(shard).GetBallotFor(status),
-            Chosen = _shards[shard]?.NewestChosen ?? RecordVersion.None,
+            Chosen = GetOwner(shard).NewestChosen,
             VotesReachable = status == ReplyStatus.DiskFull ? Reachability.VotesWithDiskSpace : Reachability.Votes,
         };
 }

@@ -42,7 +42,7 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
     /// <summary>Returns the route to the cell that must receive the next attempt of a request.</summary>
     public CellRoute Select(PendingRequest pending)
     {
-        if (!HasSeveralCells || pending.Key == ConfigurationRecord.Key)
+        if (!HasSeveralCells || Placement.IsLocal(pending.Key))
             return home;
         return _others.GetValueOrDefault(pending.Cell ?? Placement.Map.Shards[pending.Shard].Cell, home);
     }

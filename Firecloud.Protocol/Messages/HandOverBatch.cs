@@ -2,16 +2,11 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Messages;
 
-/// <summary>Asks a coordinator to complete its writes in a shard and to give up the shard.</summary>
-/// <param name="Shard">The shard index.</param>
-/// <param name="Ballot">
-/// The ballot that the sender intends to use. A ballot of a later epoch asks the receiver to hold the shard's requests until it
-/// has installed that epoch.
-/// </param>
-internal sealed record HandOverClaim(int Shard, Ballot Ballot);
-
-/// <summary>The steps of shard hand-overs that one coordinator sends to another.</summary>
+/// <summary>The steps of a hand-over that one coordinator sends to another.</summary>
 /// <param name="From">The sender's member index.</param>
-/// <param name="Claims">The shards that the receiver should give up.</param>
-/// <param name="Releases">The shards that the sender has given up in response to the receiver's claims.</param>
-internal sealed record HandOverBatch(int From, IReadOnlyList<HandOverClaim> Claims, IReadOnlyList<int> Releases);
+/// <param name="Claim">
+/// The log ballot that the sender intends to use, or the empty ballot. The receiver should complete its writes and give up its
+/// shards. A ballot of a later epoch also asks it to hold its requests until it has installed that epoch.
+/// </param>
+/// <param name="HasReleased">True if the sender has given up its shards in response to the receiver's claim.</param>
+internal sealed record HandOverBatch(int From, Ballot Claim, bool HasReleased);

@@ -73,8 +73,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
     public IEnumerable<SnapshotRound> Read(Action<Key, Record> add)
     {
         List<(Key Key, Record Record)> log = [];
-        var cells = Array.FindAll(_cells, cell => cell.Configuration.Placement.HasCommitLog);
-        foreach (var round in Scan(LogSlots.Interval, cells, VisitLogSlot))
+        foreach (var round in _cells.SelectMany(cell => Scan(LogSlots.Interval, [cell], (_, slot) => VisitLogSlot(cell, slot))))
             yield return round;
         var logged = new Queue<(Key Key, Record Record)>(
             log.Where(write => !ReservedKeys.Contains(write.Key) && !missing.Contains(write.Key, home.Shards))
@@ -86,9 +85,13 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
             yield return round;
         AddLoggedBefore(null);
 
-        IEnumerable<SnapshotRound> VisitLogSlot(Key _, Record slot)
+        IEnumerable<SnapshotRound> VisitLogSlot(CellSnapshot cell, Record slot)
         {
-            log.AddRange(LogCodec.Decode(slot.Value));
+            foreach (var (key, record) in LogCodec.Decode(slot.Value))
+            {
+                if (GetCells(key).Contains(cell) && cell.Configuration.Placement.Replays(key, record))
+                    log.Add((key, record));
+            }
             return [];
         }
 
@@ -176,7 +179,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
                     continue;
                 cursors[i].Records.Dequeue();
                 // For a moving shard, the source cell's record is used only if the target cell has no record.
-                var rank = Array.IndexOf(GetCells(key), cells[i]);
+                var rank = Placement.IsLocal(key) ? 0 : Array.IndexOf(GetCells(key), cells[i]);
                 if (rank == 0 || (rank > 0 && found is null))
                     found = next.Stored.Record;
             }

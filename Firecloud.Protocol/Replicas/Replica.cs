@@ -30,10 +30,10 @@ internal sealed class Replica
     private readonly ChangeLog _changeLog;
     private readonly BulkScheduler _bulk;
     private readonly ReplicaOutput _output = new();
+    private readonly LogMarks _marks;
 
     // The following fields belong to one epoch and are recreated when the epoch changes.
     private Configuration _configuration;
-    private LogMarks? _marks; // Null if the cell has no commit log. The marks are kept across epochs.
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
     private RangePageQueue _pageQueue = null!;
@@ -183,9 +183,12 @@ internal sealed class Replica
             ExecuteAndRespond(afterSync, _afterSync);
     }
 
-    // A Confirm names no key, and serves a read only together with a record that the owner has loaded before.
+    // A Confirm names no key, and serves a read only together with a record that the owner has loaded before. A takeover
+    // reads and rewrites the log slots, but a new value of a slot could be a commit.
     private static bool IsNeededForSuspension(ReplicaItem item) =>
-        item.Operation == ReplicaOperation.Confirm || item.Key == ConfigurationRecord.Key;
+        item.Operation == ReplicaOperation.Confirm
+        || item.Key == ConfigurationRecord.Key
+        || (LogSlots.Contains(item.Key) && (item.Record is null || item.Record.Modified < item.Record.Version));
 
     private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
     {
@@ -402,7 +405,7 @@ internal sealed class Replica
         var couldVote = CanVote;
         // The constructor must not read records, because its host could not recover from a corrupt one.
         if (view.State == NodeState.Voting && _view.State != NodeState.Voting)
-            _marks?.Load();
+            _marks.Load();
         _view = view;
         _refreshScanner.Demoted = view.Demoted;
         _nowMs = nowMs;
@@ -448,7 +451,7 @@ internal sealed class Replica
             // A stalled replica differs from all others, and the records that it copied would accumulate in memory.
             if (!IsSyncStalled)
                 _antiEntropy.OnTick(nowMs);
-            if (_refreshScanner.TooOldKeys.Count == 0 && _marks?.TakeOverdue(nowMs) is { } slot)
+            if (_refreshScanner.TooOldKeys.Count == 0 && _marks.TakeOverdue(nowMs) is { } slot)
                 _refreshScanner.TooOldKeys.Enqueue((slot, 0)); // The request makes a member take the log and replay it.
             _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
         }
@@ -494,8 +497,6 @@ internal sealed class Replica
     {
         _configuration = configuration;
         _changeLog.StartEpoch(configuration.Placement);
-        if (!configuration.Placement.HasCommitLog)
-            _marks = null;
         _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
         {
             OnCopied = OnStored,
@@ -521,7 +522,7 @@ internal sealed class Replica
 
     private void OnStored(Key key, Record record, RecordMetadata before)
     {
-        _marks?.OnStored(key, record);
+        _marks.OnStored(key, record);
         _changeLog.Add(key, record, before);
     }
 
@@ -565,7 +566,7 @@ internal sealed class Replica
             IsRecovering = false,
         };
         _afterSync.Add(ReplicaReceiver.Host, _self, notification);
-        _marks?.Load();
+        _marks.Load();
         StartErasing();
     }
 

@@ -46,7 +46,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     public long RemainingUntilCommitMs => transaction.RemainingUntilCommitMs;
 
     // Decides whether the keys acquired so far can commit through the log. An owner may still grant only replicated locks.
-    private bool MaySpeculate => transaction.PreferredMode == CommitMode.Log && Parts.Count == 1;
+    private bool MaySpeculate => transaction.PreferredMode == CommitMode.Log && Parts.Count == 1 && IsInOneCell();
 
     public IEnumerable<Phase> Run()
     {
@@ -183,6 +183,15 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         }
     }
 
+    // The commit log of a cell covers only the shards that the cell serves and that are not moving.
+    private bool IsInOneCell()
+    {
+        if (context.MultiCellMap is not { } map || Keys.Count == 0)
+            return true;
+        var cell = map.Locate(Keys[0].Key).Cell;
+        return Keys.TrueForAll(key => map.IsSettledIn(cell, key.Key));
+    }
+
     private void Become(State next)
     {
         var isAllowed = next switch
@@ -254,7 +263,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         {
             if (part.Slot is { Version.IsNone: false } || !part.Keys.Exists(key => key.NeedsLock))
                 continue;
-            part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap));
+            part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap), isForLog: MaySpeculate);
             part.ReusesSlot = !part.Slot.Version.IsNone;
             if (part.ReusesSlot)
                 continue;

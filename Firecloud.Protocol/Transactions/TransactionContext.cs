@@ -7,8 +7,11 @@ namespace Firecloud.Protocol.Transactions;
 
 /// <summary>A reserved key to which a transaction writes its commit record. One transaction uses it at a time.</summary>
 /// <param name="name">The name of the slot, which consists of a hash slot and 96 random bits.</param>
-internal sealed class CommitSlot(UInt128 name)
+/// <param name="pool">The index of the pool to which the slot returns.</param>
+internal sealed class CommitSlot(UInt128 name, int pool)
 {
+    public int Pool => pool;
+
     public UInt128 Name => name;
 
     public Key Key { get; } = TransactionKeys.ForSlot(name);
@@ -37,13 +40,10 @@ internal sealed class TransactionContext(
     /// <summary>How long a commit slot can be reused after its last write. Nodes delete a slot after twice this time.</summary>
     public const int MaxSlotAgeMs = 30_000;
 
-    private const int AnyShard = -1;
-
     // The longest write for which the lock timeout suffices. Slower writes lengthen the timeout in proportion.
     private const double FastWriteMs = 50;
 
-    // With several cells, commit slots are pooled per shard, so that a slot always moves between cells together with its keys.
-    private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
+    private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlots = new();
     private volatile int _writeMs;
 
     public Rules Rules { get; init; } = Rules.Protocol;
@@ -87,29 +87,36 @@ internal sealed class TransactionContext(
     public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(Shards), Shards);
 
     /// <summary>Returns a pooled or new commit slot that is reachable whenever all of the given keys are reachable.</summary>
-    public CommitSlot TakeSlot(IReadOnlyList<Key> keys)
+    /// <param name="keys">The keys.</param>
+    /// <param name="isForLog">True if the transaction expects to commit through the log.</param>
+    public CommitSlot TakeSlot(IReadOnlyList<Key> keys, bool isForLog)
     {
         var map = MultiCellMap;
-        foreach (var key in keys)
-        {
-            var pool = _idleSlotsByShard.GetValueOrDefault(GetPoolIndex(map, key));
-            while (pool is not null && pool.TryPop(out var slot))
-            {
-                if (NowMs - slot.WrittenMs < MaxSlotAgeMs)
-                    return slot;
-            }
-        }
-        return CreateSlot(keys[0]);
+        var slot = isForLog ? TakeIdleSlot(map, keys[0], isForLog) : null;
+        for (var i = 0; slot is null && i < keys.Count; i++)
+            slot = TakeIdleSlot(map, keys[i], isForLog: false);
+        return slot ?? new(Rules.Transactions.GetSlotName(keys[0], createRandom()), GetPoolIndex(map, keys[0], isForLog));
     }
 
-    /// <summary>
-    /// Returns a new commit slot in the shard of a key. It has no version, and must be written before it is used.
-    /// </summary>
-    public CommitSlot CreateSlot(Key key) => new(Rules.Transactions.GetSlotName(key, createRandom()));
-
     /// <summary>Returns a commit slot to the pool. The transaction that used it must have released all its locks.</summary>
-    public void ReturnSlot(CommitSlot slot) =>
-        _idleSlotsByShard.GetOrAdd(GetPoolIndex(MultiCellMap, slot.Key), _ => new()).Push(slot);
+    public void ReturnSlot(CommitSlot slot) => _idleSlots.GetOrAdd(slot.Pool, _ => new()).Push(slot);
 
-    private static int GetPoolIndex(ClusterMap? map, Key key) => map is null ? AnyShard : key.Shard(map.Shards.Count);
+    private CommitSlot? TakeIdleSlot(ClusterMap? map, Key key, bool isForLog)
+    {
+        var index = GetPoolIndex(map, key, isForLog);
+        var pool = _idleSlots.GetValueOrDefault(index);
+        while (pool is not null && pool.TryPop(out var slot))
+        {
+            if (NowMs - slot.WrittenMs < MaxSlotAgeMs && GetPoolIndex(map, slot.Key, isForLog) == index)
+                return slot;
+        }
+        return null;
+    }
+
+    // A replicated lock can outlast a move, so its commit slot must share the shard of a key. A logged commit needs only a slot
+    // in the same cell. The pools of the cells have negative indexes.
+    private static int GetPoolIndex(ClusterMap? map, Key key, bool isForLog) =>
+        map is null ? ~0
+        : isForLog && map.Locate(key) is { Source: null } location ? ~location.Cell
+        : key.Shard(map.Shards.Count);
 }

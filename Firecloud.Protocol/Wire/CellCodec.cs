@@ -14,6 +14,7 @@ internal static class CellCodec
         writer.WriteInt32(placement.Cell);
         writer.WriteByte((byte)placement.Status);
         WriteFlag(writer, placement.AwaitsRestore);
+        WriteFlag(writer, placement.IsLogPaused);
         writer.WriteFixed64(map.ClusterId);
         writer.WriteVarint(map.Balancer.Revision);
         writer.WriteByte((byte)map.Balancer.Mode);
@@ -52,6 +53,7 @@ internal static class CellCodec
         var own = reader.ReadInt32();
         var status = (PlacementStatus)reader.ReadEnum((byte)PlacementStatus.Outdated);
         var awaitsRestore = ReadFlag(ref reader);
+        var isLogPaused = ReadFlag(ref reader);
         var clusterId = reader.ReadFixed64();
         var balancer = (reader.ReadEpoch(), (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused));
         var shards = new ShardLocation[reader.ReadCount(3)];
@@ -85,7 +87,12 @@ internal static class CellCodec
             && shards.Length == (shardCount ?? shards.Length)
             && shards.All(shard => shard is { Cell: 0, Epoch: 0, Source: null } || IsValidLocation(shard, ids));
         return isValid
-            ? new Placement(own, map) { Status = status, AwaitsRestore = awaitsRestore }
+            ? new Placement(own, map)
+            {
+                Status = status,
+                AwaitsRestore = awaitsRestore,
+                IsLogPaused = isLogPaused,
+            }
             : throw new MalformedBytesException(
                 "The cluster map has the wrong number of shards, an invalid list of cells or an invalid shard location."
             );

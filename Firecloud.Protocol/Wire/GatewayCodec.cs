@@ -102,28 +102,12 @@ internal static class GatewayCodec
     public static void Write(ByteWriter writer, HandOverBatch batch)
     {
         writer.WriteMember(batch.From);
-        writer.WriteInt32(batch.Claims.Count);
-        foreach (var claim in batch.Claims)
-        {
-            writer.WriteShard(claim.Shard);
-            writer.WriteBallot(claim.Ballot);
-        }
-        writer.WriteInt32(batch.Releases.Count);
-        foreach (var shard in batch.Releases)
-            writer.WriteShard(shard);
+        writer.WriteBallot(batch.Claim);
+        writer.WriteByte(batch.HasReleased ? (byte)1 : (byte)0);
     }
 
-    public static HandOverBatch ReadHandOvers(ref ByteReader reader)
-    {
-        var from = reader.ReadMember();
-        var claims = new HandOverClaim[reader.ReadCount(2)];
-        for (var i = 0; i < claims.Length; i++)
-            claims[i] = new HandOverClaim(reader.ReadShard(), reader.ReadBallot());
-        var releases = new int[reader.ReadCount(1)];
-        for (var i = 0; i < releases.Length; i++)
-            releases[i] = reader.ReadShard();
-        return new HandOverBatch(from, claims, releases);
-    }
+    public static HandOverBatch ReadHandOvers(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadBallot(), HasReleased: reader.ReadFlags(1) != 0);
 
     public static void Write(ByteWriter writer, RequestReport report)
     {

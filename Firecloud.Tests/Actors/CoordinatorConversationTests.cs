@@ -237,9 +237,9 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Respond(accept, ReplicaResponseItem.Refused(accept.CallId, promised), from: [1]);
 
         // The holder of that ballot still responds, so the owner waits until it has completed its writes.
-        var claim = Assert.Single(Coordinators[2].ExpectMsg<HandOverBatch>().Claims);
+        Assert.False(Coordinators[2].ExpectMsg<HandOverBatch>().Claim.IsNone);
         ExpectNoMsgAt(Replicas);
-        SendRemote(new HandOverBatch(2, [], [claim.Shard]), Coordinators[2]);
+        SendRemote(new HandOverBatch(2, Ballot.None, HasReleased: true), Coordinators[2]);
         CompleteTakeover();
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
         Assert.True(prepare.Ballot > promised);

@@ -78,6 +78,8 @@ public sealed class PullTests
         _target.DeliverAll();
         var owner = _target.Proposer.GetOwner(MovedShard);
         owner.BecomeOwner();
+        _target.Flush();
+        _target.DeliverAll();
 
         var sent = _target.Submit(Make.Request(2, Make.Put("v"), owner.Ballot, key: MovedKey));
 

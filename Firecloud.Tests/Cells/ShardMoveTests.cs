@@ -32,6 +32,8 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
             Assert.Equal(128, cluster.GetMap().GetShards(1).Count());
             await AssertKeysAsync(cluster, node: 1);
             await AssertKeysAsync(cluster, node: 6);
+            await AssertCommitsThroughLogAsync(cluster, cell: 0);
+            await AssertCommitsThroughLogAsync(cluster, cell: 1);
             await cluster.UntilAsync(3, status => status.Counters["storedKeys"] < 0.7 * Keys + 60);
             await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
             await cluster.BalanceAsync();
@@ -43,6 +45,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
         await AssertKeysAsync(cluster, node: 2);
+        await AssertCommitsThroughLogAsync(cluster, cell: 0);
     }
 
     [Fact]
@@ -92,6 +95,23 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
     }
 
     // Every tenth value is larger than the values that a quorum read returns to another member.
+    // Repeats a transaction on two shards until it commits through the log. The first runs can meet a change of the epoch.
+    private static async Task AssertCommitsThroughLogAsync(InProcessCluster cluster, int cell)
+    {
+        var nodes = TestCells.GetNodes(cell);
+        var map = cluster.GetMap();
+        var keys = Enumerable.Range(0, Keys).Select(i => $"logged {i}").Where(key => map.IsSettledIn(cell, new Key(key)));
+        var ordered = keys.OrderBy(key => new Key(key).HashSlot).ToList();
+        var transaction = new Txn().Then(TxnOperation.Put(ordered[0], "v"), TxnOperation.Put(ordered[^1], "v"));
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(nodes[0])]);
+        var before = CountLoggedCommits();
+        for (var attempt = 0; attempt < 20 && CountLoggedCommits() == before; attempt++)
+            await client.ExecuteAsync(transaction);
+        Assert.NotEqual(before, CountLoggedCommits());
+
+        long CountLoggedCommits() => nodes.Sum(node => cluster.Node(node).Counters.Transactions!.LoggedCommits);
+    }
+
     private static string GetValue(int index) => $"{index}".PadRight(index % 10 == 0 ? 5000 : 0, '.');
 
     private static async Task WriteKeysAsync(InProcessCluster cluster)

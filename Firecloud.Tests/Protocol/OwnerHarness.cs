@@ -154,7 +154,7 @@ internal class OwnerHarness
     public IReadOnlyList<ReplicaItem> Flush()
     {
         CompleteHandOvers();
-        Proposer.Context.Log?.Advance();
+        Proposer.Context.Log.Advance();
         Proposer.Flush();
         var outbox = Proposer.Outbox;
         ReplicaItem[] writes = [.. outbox.ToAll];
@@ -234,7 +234,7 @@ internal class OwnerHarness
     private void CompleteHandOvers()
     {
         foreach (var (member, batch) in Proposer.Context.HandOvers.TakeMessages())
-            Proposer.OnHandOvers(new HandOverBatch(member, [], [.. batch.Claims.Select(claim => claim.Shard)]));
+            Proposer.Context.HandOvers.OnMessage(new HandOverBatch(member, Ballot.None, HasReleased: !batch.Claim.IsNone));
         Proposer.ResumeHeldRequests();
     }
 }

@@ -207,7 +207,7 @@ internal static class GoldenMessages
         ),
         (
             "hand-overs",
-            new HandOverBatch(1, [new(200, Ballot)], [3]),
+            new HandOverBatch(1, Ballot, HasReleased: true),
             "013F 0000000000000000 01 01 C801 01AC0202 0102030405060708 01 03"
         ),
         (

@@ -31,11 +31,7 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.HandOvers => new HandOverBatch(
-                Member(),
-                RandomArray(() => new HandOverClaim(Shard(), Ballot())),
-                RandomArray(Shard)
-            ),
+            MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool()),
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {
                 StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),

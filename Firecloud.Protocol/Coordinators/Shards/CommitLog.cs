@@ -9,8 +9,7 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 
 /// <summary>Writes the commits of one coordinator to the log slots, and keeps them until their keys have them.</summary>
 /// <param name="context">The state that all shard owners share.</param>
-/// <param name="getOwner">Returns the state of a shard.</param>
-internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> getOwner)
+internal sealed class CommitLog(ProposerContext context)
 {
     /// <summary>
     /// The size up to which commits share a slot. A takeover rewrites all slots before it opens any shard, so larger commits
@@ -30,12 +29,11 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
     private bool _expectsCommit;
 
     /// <summary>Gets the state of the shard that contains the log slots. Its ballot is the log ballot.</summary>
-    public ShardOwner Owner => field ??= getOwner(LogSlots.Shard);
+    public ShardOwner Owner => field ??= context.GetOwner(LogSlots.Shard);
 
     public Takeover Takeover => field ??= new Takeover(context, this);
 
-    /// <inheritdoc cref="Placement.LogsCommits"/>
-    public bool AcceptsCommits { get; } = context.Configuration.Placement.LogsCommits;
+    public Placement Placement { get; } = context.Configuration.Placement;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
     public bool IsIdle => Takeover.IsIdle && !HasWaiting && IsEmpty;
@@ -46,13 +44,11 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
 
     /// <summary>Gets a value indicating whether giving up the log would leave the outcome of a request open.</summary>
     public bool HasUndecidedWrites =>
-        HasWaiting || _slots.Exists(slot => slot.Commits.Count > 0) || Shards.Any(shard => shard.HasUndecidedWrites);
-
-    public IEnumerable<ShardOwner> Shards => Enumerable.Range(0, context.Configuration.Shards).Select(getOwner);
+        HasWaiting || _slots.Exists(slot => slot.Commits.Count > 0) || context.OwnedShards.Any(shard => shard.HasUndecidedWrites);
 
     private bool HasWaiting => _waiting.Count + _waitingLarge.Count > 0;
 
-    public ShardOwner GetOwner(Key key) => getOwner(key.Shard(context.Configuration.Shards));
+    public ShardOwner GetOwner(Key key) => context.GetOwner(key.Shard(context.Configuration.Shards));
 
     /// <summary>Starts to read the slots under a new log ballot.</summary>
     public void Load()
@@ -112,7 +108,10 @@ internal sealed class CommitLog(ProposerContext context, Func<int, ShardOwner> g
             context.Outbox.EndDeferral();
         foreach (var slot in _slots)
         {
-            if (slot is { IsFree: true, IsClear: false } && (!AcceptsCommits || context.NowMs >= slot.ChosenMs + ClearAfterMs))
+            if (
+                slot is { IsFree: true, IsClear: false }
+                && (Placement.IsLogPaused || context.NowMs >= slot.ChosenMs + ClearAfterMs)
+            )
                 slot.Write([]);
         }
     }

@@ -62,12 +62,12 @@ internal sealed class ContendedKeys(int maxEntries)
         _histories.TryGetValue(state, out var history) ? history.Extend(state.Latest!, maxEntries) : state.Latest!;
 
     /// <summary>
-    /// Rewrites the contended keys of a shard with all remembered entries. A gateway that learns of the hand-over late has an old
+    /// Rewrites the contended keys with all remembered entries. A gateway that learns of the hand-over late has an old
     /// floor, and would otherwise receive an unknown outcome from the next owner.
     /// </summary>
-    public void SaveForHandOver(ShardOwner owner)
+    public void SaveForHandOver()
     {
-        foreach (var state in GetKeys(owner))
+        foreach (var state in GetKeys())
         {
             var history = _histories[state];
             history.IsHandedOver = true;
@@ -76,8 +76,8 @@ internal sealed class ContendedKeys(int maxEntries)
         }
     }
 
-    /// <summary>Returns true if a write to a contended key of the shard is in flight.</summary>
-    public bool IsSaving(ShardOwner owner) => GetKeys(owner).Exists(state => state.InFlight.Count > 0);
+    /// <summary>Gets a value indicating whether a write to a contended key is in flight.</summary>
+    public bool IsSaving => GetKeys().Exists(state => state.InFlight.Count > 0);
 
     /// <summary>Forgets the keys that are idle or no longer owned. A full table also forgets those with few writers.</summary>
     public void OnTick(long nowMs)
@@ -90,8 +90,7 @@ internal sealed class ContendedKeys(int maxEntries)
         }
     }
 
-    private List<KeyState> GetKeys(ShardOwner owner) =>
-        [.. _histories.Keys.Where(state => _histories[state].Owner.Governing == owner && state.Latest is not null)];
+    private List<KeyState> GetKeys() => [.. _histories.Keys.Where(state => state.Latest is not null)];
 
     private static bool IsContended(KeyState state, Record previous, Record record, Request? request)
     {

@@ -50,7 +50,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
         while (_unstored.TryPeek(out var write) && write.CheckStored())
             _unstored.Dequeue();
         // The slot stays occupied until a lost shard has replayed its writes, so do not wait for a request to take the shard.
-        if (_unstored.TryPeek(out var blocking))
+        if (_unstored.TryPeek(out var blocking) && log.Placement.Opens(blocking.Owner.Shard))
             log.Takeover.Start(blocking.Owner);
         if (_call is null || state.ChosenUpTo < _call.Record.Version)
             return false;
@@ -94,8 +94,11 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
             log.Owner.Rewrite(state, state.Latest!);
         _call = state.InFlight.Count > 0 ? state.LastAccept : null;
         foreach (var (key, record) in LogCodec.Decode(state.Latest!.Value))
-            _unstored.Enqueue(new LoggedWrite(log.GetOwner(key), key, record));
-        _hasWrites = _unstored.Count > 0;
+        {
+            _hasWrites = true;
+            if (log.Placement.Replays(key, record))
+                _unstored.Enqueue(new LoggedWrite(log.GetOwner(key), key, record));
+        }
         OldestCallId = _hasWrites || _call is not null ? 0 : ulong.MaxValue;
     }
 }

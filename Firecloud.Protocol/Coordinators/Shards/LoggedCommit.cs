@@ -34,7 +34,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
         var maxBytes = new SizeLimits(0, context.Limits.MaxValueBytes).MaxCommitBytes;
         var outcome =
             _commit is not { Leader: null } || !TryHoldSlot() ? Outcome.NotMatched
-            : !log.AcceptsCommits || !TryHoldKeys(log, _commit) ? Outcome.Conflict
+            : !slotOwner.LogsCommits || !TryHoldKeys(log, _commit) ? Outcome.Conflict
             : SizeInBytes > maxBytes ? Outcome.TooLarge
             : Outcome.Applied;
         if (outcome == Outcome.Applied)
@@ -129,7 +129,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     }
 
     private KeyState? FindUnchanged(ShardOwner owner, Key key, RecordVersion readVersion) =>
-        owner.IsOpen
+        owner is { IsOpen: true, LogsCommits: true }
         && owner.FindLoaded(key) is { IsCommitting: false } state
         && context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)
             ? state

@@ -13,6 +13,8 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// </summary>
 internal sealed class ProposerContext
 {
+    private readonly ShardOwner?[] _shards;
+
     public ProposerContext(
         Configuration configuration,
         int self,
@@ -49,7 +51,9 @@ internal sealed class ProposerContext
         LockWaits = new LockWaitTable(limits);
         DistributedLocks = new DistributedLockQueues(Outbox);
         Reserve = new ReserveGuard(this);
-        HandOvers = new HandOverTable(this);
+        _shards = new ShardOwner?[configuration.Shards];
+        Log = new CommitLog(this);
+        HandOvers = new HandOverTracker(this);
         ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
     }
@@ -125,12 +129,13 @@ internal sealed class ProposerContext
 
     public ReserveGuard Reserve { get; }
 
-    public HandOverTable HandOvers { get; }
+    public HandOverTracker HandOvers { get; }
 
     public ContendedKeys ContendedKeys { get; }
 
-    /// <summary>Gets or sets the commit log, or null if the cell has none.</summary>
-    public CommitLog? Log { get; set; }
+    public CommitLog Log { get; }
+
+    public IEnumerable<ShardOwner> OwnedShards => _shards.OfType<ShardOwner>().Where(shard => shard.IsOwner);
 
     public TransactionCounters TransactionCounters { get; }
 
@@ -139,6 +144,9 @@ internal sealed class ProposerContext
     /// assigns from now on has a higher number.
     /// </summary>
     public ulong LastSequence { get; private set; }
+
+    /// <summary>Returns this node's state for a shard, which the node need not own.</summary>
+    public ShardOwner GetOwner(int shard) => _shards[shard] ??= new ShardOwner(this, shard);
 
     /// <summary>
     /// Assigns a new version whose sequence number is higher than any that this coordinator has assigned in any shard.

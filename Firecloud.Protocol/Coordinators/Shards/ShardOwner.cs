@@ -37,17 +37,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <inheritdoc cref="ShardBallot.Next" path="/summary"/>
     public Ballot NextBallot => _ballot.Next;
 
-    /// <summary>Gets or sets the last ballot whose holder this coordinator has waited for in a hand-over.</summary>
-    public Ballot ReleasedBallot { get; set; }
-
     public ShardState State { get; private set; }
 
     public bool IsOwner => State != ShardState.NotOwned;
 
     public bool IsOpen => State == ShardState.Open;
 
-    /// <summary>Gets the shard whose ballot determines the owner: that of the commit log, or else this one.</summary>
-    public ShardOwner Governing => context.Log?.Owner ?? this;
+    /// <summary>Gets a value indicating whether the keys may be locked in memory and committed through the log.</summary>
+    public bool LogsCommits { get; } = context.Configuration.Placement.LogsCommits(shard);
 
     /// <summary>Gets a value indicating whether the requests that the takeover interrupted may still be retried.</summary>
     public bool ExpectsRetries => !_ballot.AllowsBlindWrites;
@@ -95,9 +92,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void Submit(Request request, IRequestOrigin origin)
     {
-        if (context.HandOvers.Contains(Shard))
+        if (context.HandOvers.IsActive)
         {
-            context.HandOvers.Hold(Shard, request, origin);
+            context.HandOvers.Hold(request, origin);
             return;
         }
         var minBallot = context.Rules.AtMostOnce.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
@@ -107,14 +104,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         }
         ObserveBallot(minBallot);
-        if (!IsOwner && context.Reachability.ShouldRedirect(Governing.HighestSeen, request))
+        if (!IsOwner && context.Reachability.ShouldRedirect(context.Log.Owner.HighestSeen, request))
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
             return;
         }
-        if (!IsOwner && context.HandOvers.TryClaim(this))
+        if (!IsOwner && context.HandOvers.TryClaim())
         {
-            context.HandOvers.Hold(Shard, request, origin);
+            context.HandOvers.Hold(request, origin);
             return;
         }
         BecomeOwner();
@@ -155,7 +152,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>Returns the ballot to report for a request that was not executed. A redirect follows that ballot.</summary>
-    public Ballot GetBallotFor(ReplyStatus status) => status == ReplyStatus.Redirect ? Governing.HighestSeen : HighestSeen;
+    public Ballot GetBallotFor(ReplyStatus status) =>
+        status == ReplyStatus.Redirect ? context.Log.Owner.HighestSeen : HighestSeen;
 
     /// <summary>Returns the state of a key if its record is cached, and otherwise null.</summary>
     public KeyState? FindLoaded(Key key) => _keys.Find(key) is { Latest: not null, PendingPrepare: null } state ? state : null;
@@ -185,10 +183,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
     public void StepDown(ReplyStatus unsentStatus = ReplyStatus.Redirect)
     {
-        if (IsOwner && context.Log is { } log)
-            log.Takeover.End(this, unsentStatus);
-        else if (IsOwner)
-            ReleaseBallot(unsentStatus);
+        if (IsOwner)
+            context.Log.Takeover.End(this, unsentStatus);
     }
 
     /// <summary>Performs the part of <see cref="StepDown"/> that concerns only this shard.</summary>
@@ -346,14 +342,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// Takes ownership of the shard under a ballot higher than any seen so far. Does nothing if this coordinator is already the
     /// owner.
     /// </summary>
-    public void BecomeOwner()
-    {
-        context.Log?.Takeover.Start(this);
-        if (IsOwner)
-            return;
-        AcquireBallot();
-        State = ShardState.Open; // There is no log to replay.
-    }
+    public void BecomeOwner() => context.Log.Takeover.Start(this);
 
     /// <summary>Performs the part of <see cref="BecomeOwner"/> that concerns only this shard.</summary>
     public void AcquireBallot()
@@ -380,7 +369,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
         ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
-        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(Governing.HighestSeen);
+        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(context.Log.Owner.HighestSeen);
         _consecutiveReads = countsTowardsReclaim ? _consecutiveReads + 1 : 0;
         if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;
@@ -435,14 +424,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Transactions.Finish(state, pendingOperation, confirmed);
         else if (operation.IsRestore)
             Loader.Restore(state, pendingOperation, confirmed);
-        else if (operation.Step is { IsSpeculative: true } && context.Log is { AcceptsCommits: true })
+        else if (operation.Step is { IsSpeculative: true } && LogsCommits)
             Transactions.ReadSpeculatively(state, pendingOperation);
         else if (TryReplyToRetry(state, pendingOperation, confirmed))
             return;
         else if (Transactions.TryBlock(state, pendingOperation))
             return;
-        else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt && context.Log is { } log)
-            log.Add(new LoggedCommit(context, this, state, pendingOperation));
+        else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt)
+            context.Log.Add(new LoggedCommit(context, this, state, pendingOperation));
         else if (operation.IsRead)
             DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
         else if (operation.Kind == OperationKind.Lock)

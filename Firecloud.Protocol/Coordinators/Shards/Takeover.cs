@@ -16,7 +16,7 @@ internal enum ShardState
     /// <summary>The coordinator waits for a quorum to confirm the log ballot, and for the log writes in flight.</summary>
     ConfirmingLog,
 
-    /// <summary>The logged writes are being applied. If the log accepts no commits, the shard waits until it is empty.</summary>
+    /// <summary>The logged writes are being applied. If the log is paused, the shard waits until it is empty.</summary>
     Replaying,
 
     /// <summary>The shard executes requests.</summary>
@@ -41,8 +41,11 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
             return;
         TakeBallot(log.Owner);
         log.Load();
-        foreach (var shard in log.Shards)
-            TakeBallot(shard);
+        for (var shard = 0; shard < context.Configuration.Shards; shard++)
+        {
+            if (log.Placement.Opens(shard))
+                TakeBallot(context.GetOwner(shard));
+        }
     }
 
     /// <summary>Gives up a shard that the coordinator owns. For the shard of the log, this gives up all others too.</summary>
@@ -54,7 +57,7 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
         if (owner == log.Owner)
         {
             log.Abandon(unsentStatus);
-            foreach (var shard in log.Shards.Where(shard => shard.IsOwner))
+            foreach (var shard in context.OwnedShards)
                 shard.ReleaseBallot(unsentStatus);
         }
         _openings.RemoveAll(opening => !opening.Owner.IsOwner);
@@ -81,8 +84,8 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
                 log.Replay(opening.Owner);
             }
         }
-        // No shard can move before the configuration key is served, so the log is then empty.
-        if (!log.AcceptsCommits && !log.IsEmpty)
+        // A seal writes the configuration key, so the log is empty by then. A suspended cell seals nothing.
+        if (log.Placement is { IsLogPaused: true, IsSuspended: false } && !log.IsEmpty)
             return;
         foreach (var opening in _openings.FindAll(opening => opening.Owner.State == ShardState.Replaying))
             opening.Owner.Open();

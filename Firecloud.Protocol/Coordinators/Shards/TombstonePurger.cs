@@ -56,7 +56,7 @@ internal sealed class TombstonePurger(ProposerContext context)
     }
 
     // Without the tombstone, a replay of the commit log would restore an earlier write to the key.
-    private bool MayBeLogged(AcceptCall tombstone) => context.Log?.HasWritesBefore(tombstone) == true;
+    private bool MayBeLogged(AcceptCall tombstone) => context.Log.HasWritesBefore(tombstone);
 
     private bool MustPurgeImmediately() => _delayMs == 0 || _pending.Count > _maxCount || _bytes > _maxBytes;
 

@@ -63,10 +63,10 @@ internal sealed record ProposerLimits(
     /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
     public int MaxDedupEntries { get; init; } = PackedDedupList.MaxEntries;
 
-    /// <summary>Gets the number of slots in the commit log, which all members must agree on. With 0, there is no log.</summary>
+    /// <summary>Gets the number of slots in the commit log, which all members must agree on.</summary>
     public int LogSlots { get; init; } = Model.LogSlots.Count;
 
-    /// <summary>Gets the maximum duration of a shard's hand-over, in milliseconds. With 0, a takeover never waits.</summary>
+    /// <summary>Gets the maximum duration of a hand-over, in milliseconds. With 0, a takeover never waits.</summary>
     public required int HandOverTimeoutMs { get; init; }
 
     /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>

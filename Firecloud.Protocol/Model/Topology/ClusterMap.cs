@@ -100,6 +100,9 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     /// </summary>
     public const int PinnedShard = LogSlots.Shard;
 
+    /// <summary>Returns true if a cell serves a key whose shard is not moving.</summary>
+    public bool IsSettledIn(int cell, Key key) => Locate(key) is { Source: null } location && location.Cell == cell;
+
     /// <summary>Creates a map in which no shard has moved.</summary>
     public static ClusterMap Create(ulong clusterId, int cell, Configuration configuration) =>
         new(

@@ -30,8 +30,10 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     /// <summary>Gets a value indicating whether a membership change or the subsequent data copying is unfinished.</summary>
     public bool IsChangeInProgress => Goal is not null || Unsettled.Count > 0;
 
-    /// <summary>Gets a value indicating whether the cell must still change its members or copy shards to another cell.</summary>
-    public bool HasUnfinishedWork => IsChangeInProgress || Configuration.Placement is { IsExporting: true, IsSuspended: false };
+    /// <summary>Gets a value indicating whether the cell must still change its members or complete a move of shards.</summary>
+    public bool HasUnfinishedWork =>
+        IsChangeInProgress
+        || Configuration.Placement is { IsExporting: true, IsSuspended: false } or { IsLogPaused: true, IsSuspended: false };
 
     /// <summary>Returns true if this record was committed later than <paramref name="other"/>.</summary>
     /// <param name="other">Another record of the same cluster. Null is treated as older than any record.</param>

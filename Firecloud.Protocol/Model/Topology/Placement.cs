@@ -101,14 +101,11 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets a value indicating whether the cluster may ever have had another cell. If not, no shard has moved.</summary>
     public bool HasOtherCells => Cell != 0 || Map.Cells.Count > 1 || IsSuspended;
 
-    /// <summary>Gets a value indicating whether the cell has a commit log, which ends when the first shard moves.</summary>
-    public bool HasCommitLog => Cell == 0 && Map.Shards.All(shard => shard is { Cell: 0, Epoch: 0 });
-
     /// <summary>
-    /// Gets a value indicating whether new commits may use the log. Adding a cell ends that, so that the log is empty before a
-    /// shard moves.
+    /// Gets a value indicating whether the commit log is paused so that shards can be sealed. No shard opens in such an epoch
+    /// until the log is empty.
     /// </summary>
-    public bool LogsCommits => Cell == 0 && Map.Cells.Count == 1;
+    public bool IsLogPaused { get; init; }
 
     /// <summary>
     /// Creates the initial placement for a cell that starts with empty stores. Cell 0 does not use this placement.
@@ -129,7 +126,28 @@ internal sealed record Placement(int Cell, ClusterMap Map)
         };
 
     /// <summary>Returns true if the cell executes requests for a key of the given shard.</summary>
-    public bool Serves(Key key, int shard) => (Map.Shards[shard].Cell == Cell && !IsSuspended) || key == ConfigurationRecord.Key;
+    public bool Serves(Key key, int shard) => (Map.Shards[shard].Cell == Cell && !IsSuspended) || IsLocal(key);
+
+    /// <summary>Returns true if every cell has its own record of a key.</summary>
+    public static bool IsLocal(Key key) => key == ConfigurationRecord.Key || LogSlots.Contains(key);
+
+    /// <summary>
+    /// Returns true if the holder of the commit log takes a shard. A cell that cannot rely on its map postpones the replay.
+    /// </summary>
+    public bool Opens(int shard) =>
+        shard == ClusterMap.PinnedShard || (Map.Shards[shard].Cell == Cell && Status == PlacementStatus.Active);
+
+    /// <summary>Returns true if new commits to a shard may use the commit log.</summary>
+    public bool LogsCommits(int shard) => !IsLogPaused && !IsSuspended && GetRole(shard) == ShardRole.Serving;
+
+    /// <summary>
+    /// Returns true if a write in the commit log still applies. After a loss of state, a log slot can predate a move of the key.
+    /// </summary>
+    public bool Replays(Key key, Record logged)
+    {
+        var shard = key.Shard(Map.Shards.Count);
+        return GetRole(shard) == ShardRole.Serving && logged.Version.Ballot.Epoch >= GetArrivalEpoch(shard);
+    }
 
     /// <summary>
     /// Returns true if a backup may be restored into a shard. This is the case if the cell has lost the shard, or is importing it
@@ -160,7 +178,7 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// which each of the cell's shards last moved.
     /// </summary>
     public bool HasSameRoles(Placement other) =>
-        (Status, AwaitsRestore, LogsCommits) == (other.Status, other.AwaitsRestore, other.LogsCommits)
+        (Status, AwaitsRestore, IsLogPaused) == (other.Status, other.AwaitsRestore, other.IsLogPaused)
         && Enumerable
             .Range(0, Map.Shards.Count)
             .All(shard =>

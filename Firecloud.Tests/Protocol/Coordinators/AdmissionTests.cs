@@ -332,7 +332,7 @@ public class AdmissionTests
             if (requests.Length == 0 && output.ToGateway.Count == 0 && output.HandOvers.Length == 0)
                 return replies;
             foreach (var (member, batch) in output.HandOvers)
-                node.OnHandOvers(new HandOverBatch(member, [], [.. batch.Claims.Select(claim => claim.Shard)]));
+                node.OnHandOvers(new HandOverBatch(member, Ballot.None, HasReleased: !batch.Claim.IsNone));
             foreach (var request in requests)
             {
                 foreach (var acceptor in _replicas.Acceptors)

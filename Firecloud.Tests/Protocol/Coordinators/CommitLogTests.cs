@@ -20,7 +20,7 @@ public sealed class CommitLogTests
 
     private static readonly Key A = FindKey(shard: 1);
     private static readonly Key B = FindKey(shard: 2);
-    private static readonly UInt128 SlotName = (UInt128)2 << 96;
+    private static readonly UInt128 SlotName = (UInt128)B.HashSlot << 96;
     private static readonly Key Slot = TransactionKeys.ForSlot(SlotName);
 
     private readonly ReplicaSet _replicas = new(Shards);
@@ -317,13 +317,12 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Cell_serves_nothing_until_its_log_is_empty_after_a_second_cell_has_been_added()
+    public void Cell_serves_nothing_until_its_log_is_empty_in_a_paused_epoch()
     {
         _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
         _owner.DeliverLog(0, 1);
         var single = _replicas.Configuration;
-        var map = single.Placement.Map.With(new Cell(1, CellState.Active, Make.Configuration(Shards)));
-        var placement = single.Placement with { Map = map };
+        var placement = single.Placement with { IsLogPaused = true };
         Assert.False(placement.HasSameRoles(single.Placement));
         var next = new Node(_replicas, 1, single.WithPlacement(placement));
         next.TakeLog();

@@ -266,9 +266,9 @@ public class CoordinatorTests
         node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         node.Flush();
 
-        node.OnHandOvers(new HandOverBatch(2, [new HandOverClaim(0, Make.Ballot(7, 2))], [0]));
+        node.OnHandOvers(new HandOverBatch(2, Make.Ballot(7, 2), HasReleased: true));
 
-        Assert.Empty(Assert.Single(node.Flush().HandOvers).Batch.Claims);
+        Assert.True(Assert.Single(node.Flush().HandOvers).Batch.Claim.IsNone);
         Assert.Equal(1, node.Proposer.OwnedShardCount);
     }
 

@@ -176,7 +176,7 @@ public sealed class HashFloodingTests
     private static Key CollidingKey(int i)
     {
         var key = new byte[32];
-        "user:app:"u8.CopyTo(key);
+        "{user}:a:"u8.CopyTo(key);
         CollisionConstant.CopyTo(key.AsSpan(16));
         BinaryPrimitives.WriteInt64LittleEndian(key.AsSpan(24), i);
         return new Key(key);

@@ -41,7 +41,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         for (var i = 0; i < request.Items.Count; i++)
         {
             var item = request.Items[i];
-            if (item.Operation != ReplicaOperation.Accept || item.Key == ConfigurationRecord.Key)
+            if (item.Operation != ReplicaOperation.Accept || Placement.IsLocal(item.Key))
                 continue;
             if ((simulation.Ranges is not null || simulation.Options.HasWatcher) && item.Record!.Value is { } value)
                 _values[(item.Key, item.Record.Modified)] = value;

@@ -15,7 +15,7 @@ internal static class PacketFormatter
             ReplyBatch m => string.Join("; ", m.Replies.Select(Format)),
             AnnouncementBatch m => "announces "
                 + string.Join("; ", m.Announcements.Select(a => $"shard {a.Shard} {a.Ballot} {a.Chosen}")),
-            HandOverBatch m => $"claims [{string.Join("; ", m.Claims)}] and releases [{string.Join("; ", m.Releases)}]",
+            HandOverBatch m => $"hand-over with claim {m.Claim}, released: {m.HasReleased}",
             RangePage m => $"range page {m.Nonce} [crash vector {m.CrashVector}] more={m.HasMore}: "
                 + string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}{(e.IsTombstone ? " deleted" : "")}")),
             RangeResponse { Refusal: { } refusal } => $"refusal {refusal.Reason}",

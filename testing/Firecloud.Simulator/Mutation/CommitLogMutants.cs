@@ -64,7 +64,7 @@ internal static class CommitLogMutants
         Create(
             "PurgeWhileLogged",
             "A tombstone is purged while the log has an earlier write to its key.",
-            new Patch("[|context.Log?.HasWritesBefore(tombstone) == true|]", "false"),
+            new Patch("[|context.Log.HasWritesBefore(tombstone)|]", "false"),
             "Tombstone_stays_while_the_log_has_an_earlier_write"
         ),
         Create(
@@ -136,14 +136,14 @@ internal static class CommitLogMutants
         Create(
             "BackupIgnoresLog",
             "A backup does not replay the log.",
-            new Patch("[|log.AddRange(LogCodec.Decode(slot.Value));|]", ""),
+            new Patch("[|log.Add((key, record));|]", ""),
             "Snapshot_replays_the_commit_log"
         ),
         Create(
             "MoveBeforeLogIsEmpty",
             "A cell can seal a shard while the log has writes.",
-            new Patch("[|!log.AcceptsCommits|] && !log.IsEmpty", "false"),
-            "Cell_serves_nothing_until_its_log_is_empty_after_a_second_cell_has_been_added"
+            new Patch("&& [|!log.IsEmpty|]", "false"),
+            "Cell_serves_nothing_until_its_log_is_empty_in_a_paused_epoch"
         ) with
         {
             PreferredSwarm = TransactionSwarms.EndOfLog,
