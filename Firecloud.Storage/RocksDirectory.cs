@@ -54,7 +54,6 @@ internal sealed class RocksDirectory : IDisposable
             ThrowIfTruncated();
             if (isReadOnly)
                 return;
-            StoreFormat.Upgrade(_directory);
             Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes);
             if (_syncMarker.Number < LastSyncedBatch)
                 // Update the last synced batch in the marker file, because opening the database has made all batches replayed

@@ -46,10 +46,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 12;
-
-    /// <summary>The oldest format that can be opened. It has the same rows, but no commit log.</summary>
-    public const ulong OldestFormat = 11;
+    public const ulong Format = 13;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -183,7 +180,7 @@ internal static class RocksLayout
     {
         var reader = new ByteReader(payload, 0, 0);
         var format = reader.ReadVarint();
-        if (format is < OldestFormat or > Format)
+        if (format != Format)
             return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
         var member = reader.ReadInt32();
         var shards = reader.ReadInt32();

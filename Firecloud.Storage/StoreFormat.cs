@@ -1,5 +1,4 @@
 using System.Globalization;
-using Firecloud.Protocol.Files;
 using Firecloud.Protocol.Model;
 using RocksDbSharp;
 
@@ -65,20 +64,10 @@ internal static class StoreFormat
         }
     }
 
-    /// <summary>Adds the marker of the current format, so that a version without the commit log refuses the store.</summary>
-    public static void Upgrade(string directory)
-    {
-        var marker = Path.Combine(directory, MarkerFileName);
-        if (File.Exists(marker))
-            return;
-        DurableFiles.Write(marker, "");
-        DurableFiles.SyncDirectoryAndAncestors(directory);
-    }
-
     /// <exception cref="StoreRefusedException">The format is not supported.</exception>
     public static void Check(string directory, ulong format)
     {
-        if (format is >= RocksLayout.OldestFormat and <= RocksLayout.Format)
+        if (format == RocksLayout.Format)
             return;
         var remedy =
             format > RocksLayout.Format
@@ -86,8 +75,8 @@ internal static class StoreFormat
                 : "To keep the data, start the version of Firecloud that wrote the directory, run 'firecloud backup', and run "
                     + "'firecloud restore' against a new cluster with empty data directories.";
         throw new StoreRefusedException(
-            $"The data directory {directory} has storage format {format}, but this program supports only formats "
-                + $"{RocksLayout.OldestFormat} to {RocksLayout.Format}. Nothing was changed. {remedy}"
+            $"The data directory {directory} has storage format {format}, but this program supports only format "
+                + $"{RocksLayout.Format}. Nothing was changed. {remedy}"
         );
     }
 }

@@ -93,9 +93,14 @@ abort_launch() {
 exit_message() { grep -a '^firecloud: ' "$(log_file "$1")" || tail -n 1 "$(log_file "$1")"; }
 
 require_started() {
-    local i
+    local i message
     for i in "${started[@]}"; do
-        [[ -n "$(pid_of "$i")" ]] || abort_launch "Server $i did not start. $(exit_message "$i")"
+        if [[ -n "$(pid_of "$i")" ]]; then continue; fi
+        message="$(exit_message "$i")"
+        if [[ "$message" == *"has storage format"* ]]; then
+            message+=" To start a new cluster, move $FIRECLOUD_STATE away and run this script again."
+        fi
+        abort_launch "Server $i did not start. $message"
     done
 }
 

@@ -211,7 +211,7 @@ internal sealed class NodeSettings
                 "[]",
                 "not set. List every member as host:port, in the same order on all nodes."
             );
-        var shards = reader.ReadInt("shards", 1, 65536);
+        var shards = reader.ReadInt("shards", 1, HashSlots.Count);
         var votes = reader.ReadInts("votes");
         var cell = reader.ReadInt("advanced.cell", 0, int.MaxValue);
         try

@@ -16,7 +16,13 @@ internal enum BlockKind : byte
 internal static class BackupFormat
 {
     /// <summary>The format version that this program writes, which is also the newest version that it can read.</summary>
-    public const uint Format = 4;
+    public const uint Format = 5;
+
+    /// <summary>The first format whose shards consist of hash slots.</summary>
+    public const uint FirstWithHashSlots = 5;
+
+    /// <summary>The first format in which the prefix of <see cref="DatabaseKeys"/> is reserved.</summary>
+    public const uint FirstWithDatabases = 5;
 
     /// <summary>The oldest readable format.</summary>
     public const uint MinFormat = 3;
@@ -165,7 +171,7 @@ internal static class BackupFormat
             CorruptKeys = ReadKeys(ref reader),
         };
 
-    public static ByteReader CreateReader(ReadOnlySpan<byte> content) => new(content, Votes.MaxMembers, 65536);
+    public static ByteReader CreateReader(ReadOnlySpan<byte> content) => new(content, Votes.MaxMembers, shardCount: 0);
 
     private static StoreKey[] ReadKeys(ref ByteReader reader)
     {

@@ -35,11 +35,11 @@ internal sealed class BackupReader : IDisposable
                     $"{file} is not a regular file. A backup is read twice, so save it to a file before you restore it."
                 );
             }
-            ReadPreamble();
+            var format = ReadFormat();
             var (kind, content) = ReadNextBlock();
             if (kind != BlockKind.Header)
                 throw CorruptionError("The first block is not a header block.");
-            Header = Parse(content, (ref ByteReader r) => BackupFormat.ReadHeader(ref r));
+            Header = Parse(content, (ref ByteReader r) => BackupFormat.ReadHeader(ref r)) with { Format = format };
         }
         catch
         {
@@ -113,7 +113,7 @@ internal sealed class BackupReader : IDisposable
         return records;
     }
 
-    private void ReadPreamble()
+    private uint ReadFormat()
     {
         var preamble = new byte[BackupFormat.PreambleLength];
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
@@ -125,7 +125,7 @@ internal sealed class BackupReader : IDisposable
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
         if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
-            return;
+            return format;
         throw new BackupFileException(
             $"{_file} has format {format}, but this program reads formats {BackupFormat.MinFormat} to {BackupFormat.Format}. "
                 + "Use the program that wrote the file, or a newer one."

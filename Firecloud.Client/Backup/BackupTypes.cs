@@ -85,7 +85,13 @@ internal sealed record BackupHeader(
     /// <summary>Gets the shards that a partial backup omits, in ascending order. The list is empty for a full backup.</summary>
     public IReadOnlyList<int> MissingShards { get; init; } = [];
 
+    /// <summary>Gets the format version of the file.</summary>
+    public uint Format { get; init; } = BackupFormat.Format;
+
     internal bool IsPartial => MissingShards.Count > 0;
+
+    /// <summary>Returns true if the shard numbers denote the same keys as in a cluster with the given shard count.</summary>
+    internal bool HasSameShards(int shards) => Format >= BackupFormat.FirstWithHashSlots && Shards == shards;
 }
 
 /// <summary>Describes the contents of a backup file.</summary>
@@ -121,6 +127,9 @@ internal sealed record BackupSummary(
 
     /// <summary>Gets up to 100 keys that the backup lacks, because their collections were corrupt in the cluster.</summary>
     public IReadOnlyList<StoreKey> CorruptKeys { get; init; } = [];
+
+    /// <summary>Gets the number of keys that verification found with a prefix that a later format reserved.</summary>
+    public long ReservedKeyCount { get; init; }
 }
 
 /// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>

@@ -30,7 +30,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     {
         var summary = FirecloudBackup.Verify(file, progress, stop);
         var home = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
-        FirecloudBackup.CheckSizeLimits(summary, home);
+        FirecloudBackup.CheckLimits(summary, home);
         if (home.Configuration.Placement is { IsSuspended: false, Map: var known } && !known.HasData(cell))
             throw new FirecloudRefusedException($"Cell {cell} does not exist or has no shards. Run 'firecloud cell list'.");
         var lost = await UntilAsync(own => own.HasLostState || own.Status != PlacementStatus.Empty, null, stop)
@@ -135,11 +135,11 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
             );
         var shards = own.Map.Shards.Count;
         var missing = header.MissingShards.Count(shard =>
-            header.Shards != shards || shard >= shards || own.GetRole(shard) != ShardRole.Absent
+            !header.HasSameShards(shards) || shard >= shards || own.GetRole(shard) != ShardRole.Absent
         );
         if (missing > 0 && !AllowsPartial)
             throw new FirecloudRefusedException(
-                $"The backup is partial and lacks {missing} shards of cell {cell}. "
+                $"The backup is partial and lacks {missing} shards with keys of cell {cell}. "
                     + "Use a full backup, or --partial to accept the loss of the keys in those shards."
             );
     }

@@ -156,13 +156,16 @@ internal static class FirecloudBackup
     {
         using var reader = new BackupReader(file);
         var step = new ProgressStep("check", progress) { GetFraction = () => reader.Fraction };
+        var reservedKeyCount = 0L;
         foreach (var record in reader.ReadRecords())
         {
             cancellationToken.ThrowIfCancellationRequested();
             step.Add(record.KeyCount, record.Size);
+            if (reader.Header.Format < BackupFormat.FirstWithDatabases && DatabaseKeys.Contains(record.Key))
+                reservedKeyCount += record.KeyCount;
         }
         step.Complete();
-        return reader.Summary!;
+        return reader.Summary! with { ReservedKeyCount = reservedKeyCount };
     }
 
     /// <summary>
@@ -213,7 +216,7 @@ internal static class FirecloudBackup
             );
         }
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        CheckSizeLimits(summary, cluster);
+        CheckLimits(summary, cluster);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
         var restored = 0L;
         if (!force)
@@ -322,8 +325,15 @@ internal static class FirecloudBackup
     private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
 
     /// <summary>Throws if the cluster would refuse a key or a value of the backup.</summary>
-    internal static void CheckSizeLimits(BackupSummary summary, ClusterView cluster)
+    internal static void CheckLimits(BackupSummary summary, ClusterView cluster)
     {
+        if (summary.ReservedKeyCount > 0)
+        {
+            throw new FirecloudRefusedException(
+                $"The prefix '\\0db\\0' is reserved for numbered databases, but {summary.ReservedKeyCount} of the backup's keys "
+                    + "have it. Nothing was written. Rename them with the version that wrote the backup, and take a new backup."
+            );
+        }
         var limits = cluster.Limits;
         if (summary.LongestKey > limits.MaxKeyBytes || summary.LongestValue > limits.MaxValueBytes)
         {

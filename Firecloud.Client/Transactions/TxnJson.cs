@@ -158,6 +158,7 @@ internal static class TxnJson
         {
             [] => throw json.Fail("key", SizeLimits.EmptyKeyError),
             var key when ReservedKeys.Contains(key.AsSpan()) => throw json.Fail("key", ReservedKeys.Error),
+            var key when DatabaseKeys.Contains(key.AsSpan()) => throw json.Fail("key", DatabaseKeys.Error),
             var key => key,
         };
 

@@ -36,7 +36,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     private static ByteWriter? _cachedWriter;
 
     /// <summary>Gets a codec that accepts the messages of any cell of any cluster.</summary>
-    public static Codec AnyCluster { get; } = new(Votes.MaxMembers, 65536);
+    public static Codec AnyCluster { get; } = new(Votes.MaxMembers, HashSlots.Count);
 
     /// <inheritdoc cref="ByteReader.AllowsForeignBallots"/>
     public bool AllowsForeignBallots { get; init; }

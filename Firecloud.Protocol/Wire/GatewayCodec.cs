@@ -191,7 +191,7 @@ internal static class GatewayCodec
 
     private static void Write(ByteWriter writer, Operation operation)
     {
-        writer.WriteByte((byte)((int)operation.Kind | ValueKindBits.ToFlags(operation.ValueKind)));
+        ValueKindBits.WriteWithFlags(writer, operation.ValueKind, (int)operation.Kind);
         writer.WriteByte(
             (byte)(
                 (operation.ReturnsOld ? ReturnsOld : 0)
@@ -305,7 +305,7 @@ internal static class GatewayCodec
     {
         var kinds = reader.ReadByte();
         var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
-        var valueKind = ValueKindBits.FromFlags(kinds);
+        var valueKind = ValueKindBits.ReadAfterFlags(ref reader, kinds);
         if (kind is < OperationKind.Get or > OperationKind.Commit)
             throw new MalformedBytesException(
                 $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Commit}."
@@ -393,15 +393,14 @@ internal static class GatewayCodec
             writer.WriteInt32(reply.DelayMs);
         if (reply.ClockUncertaintyMs != 0)
             writer.WriteSigned(reply.ClockUncertaintyMs);
-        writer.WriteByte(
-            (byte)(
-                (reply.Value is null ? 0 : HasValue)
+        ValueKindBits.WriteWithFlags(
+            writer,
+            reply.ValueKind,
+            (reply.Value is null ? 0 : HasValue)
                 | (reply.ValueKnown ? ValueKnown : 0)
                 | (reply.IsOutcomeRecorded ? IsOutcomeRecorded : 0)
                 | (reply.ExpiresAt == 0 ? 0 : HasExpiry)
                 | (reply.HasExpired ? HasExpired : 0)
-                | ValueKindBits.ToFlags(reply.ValueKind)
-            )
         );
         writer.WriteVersion(reply.VisibleVersion);
         if (reply.Value is not null)
@@ -436,6 +435,7 @@ internal static class GatewayCodec
         var isDone = status == ReplyStatus.Done;
         var (outcome, readVersion, delayMs, uncertaintyMs, isSpeculative) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
+        var valueKind = ValueKindBits.ReadAfterFlags(ref reader, flags);
         var leaseMs = 0L;
         return new Reply
         {
@@ -460,7 +460,7 @@ internal static class GatewayCodec
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
             VisibleVersion = isDone ? reader.ReadVersion() : RecordVersion.None,
             Value = (flags & HasValue) != 0 ? reader.ReadBytes() : null,
-            ValueKind = ValueKindBits.FromFlags(flags),
+            ValueKind = valueKind,
             Number = isDone ? reader.ReadSigned() : 0,
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,

@@ -316,10 +316,9 @@ internal static class RangeCodec
             | (entry.IsTombstone ? IsTombstone : 0)
             | (entry.IsUnaccepted ? IsUnaccepted : 0)
             | (modifiedDiffers ? ModifiedDiffers : 0)
-            | (entry.ExpiresAt == 0 ? 0 : HasExpiry)
-            | ValueKindBits.ToFlags(entry.ValueKind);
+            | (entry.ExpiresAt == 0 ? 0 : HasExpiry);
         writer.WriteKey(entry.Key);
-        writer.WriteByte((byte)flags);
+        ValueKindBits.WriteWithFlags(writer, entry.ValueKind, flags);
         writer.WriteVersion(entry.Version);
         if (modifiedDiffers)
             writer.WriteVersion(entry.Modified);
@@ -333,6 +332,7 @@ internal static class RangeCodec
     {
         var key = reader.ReadKey();
         var flags = reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask);
+        var valueKind = ValueKindBits.ReadAfterFlags(ref reader, flags);
         var version = reader.ReadVersion();
         if (version.IsNone)
             throw new MalformedBytesException("A range page contains an entry without a version.");
@@ -345,7 +345,7 @@ internal static class RangeCodec
         return new PageEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
         {
             LeaseMs = leaseMs,
-            ValueKind = ValueKindBits.FromFlags(flags),
+            ValueKind = valueKind,
         };
     }
 

@@ -174,14 +174,13 @@ internal static class WatchCodec
     private static void Write(ByteWriter writer, in WatchedState state)
     {
         writer.WriteKey(state.Key);
-        writer.WriteByte(
-            (byte)(
-                (state.Value is null ? 0 : HasValue)
+        ValueKindBits.WriteWithFlags(
+            writer,
+            state.ValueKind,
+            (state.Value is null ? 0 : HasValue)
                 | (state.ExpiresAt == 0 ? 0 : HasExpiry)
                 | (state.Exists ? Exists : 0)
                 | (state.HasExpired ? HasExpired : 0)
-                | ValueKindBits.ToFlags(state.ValueKind)
-            )
         );
         writer.WriteVersion(state.Version);
         if (state.Value is not null)
@@ -194,6 +193,7 @@ internal static class WatchCodec
     {
         var key = reader.ReadKey();
         var flags = reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | ValueKindBits.Mask);
+        var valueKind = ValueKindBits.ReadAfterFlags(ref reader, flags);
         var version = reader.ReadVersion();
         var allowedFlags =
             version.IsNone ? 0
@@ -211,7 +211,7 @@ internal static class WatchCodec
             (flags & HasExpiry) != 0 ? reader.ReadSigned() : 0
         )
         {
-            ValueKind = ValueKindBits.FromFlags(flags),
+            ValueKind = valueKind,
             HasExpired = (flags & HasExpired) != 0,
         };
     }

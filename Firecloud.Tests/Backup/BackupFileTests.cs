@@ -27,6 +27,15 @@ public sealed class BackupFileTests : IDisposable
         + "0000000002000000653108000000000000000000F03F00000002030D000000C36C42810AAB7DE9C6B1ABFEF962077A020A01"
         + "AC02";
 
+    private const string Format5 =
+        "46495245434C424B05000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
+        + "3A320102D20000004D6D71E6B0CE9F21000161013101AC0202090000000000000005000001620001AC020209000000000000"
+        + "0006F5E19ECCE5EE01B0EA010101630A0100000001010000000201AC02020900000000000000070004027434140200000065"
+        + "3000000000020000006531000000000000000205027435180200000065300200000076300200000065310200000076310000"
+        + "0002060274361402000000653000000000020000006531000000000000000207027437240200000065300800000000000000"
+        + "0000000002000000653108000000000000000000F03F00000002030D000000C36C42810AAB7DE9C6B1ABFEF962077A020A01"
+        + "AC02";
+
     private static readonly BackupHeader Header = new(
         0xC1,
         DateTimeOffset.FromUnixTimeMilliseconds(1_700_000_000_123),
@@ -117,8 +126,8 @@ public sealed class BackupFileTests : IDisposable
     public void Verify_reports_why_a_file_cannot_be_read_as_a_backup()
     {
         var newer = File.ReadAllBytes(WriteBackup([]));
-        newer[8] = 5;
-        Assert.Contains("has format 5, but this program reads formats 3 to 4", AssertRejected(newer), StringComparison.Ordinal);
+        newer[8] = 6;
+        Assert.Contains("has format 6, but this program reads formats 3 to 5", AssertRejected(newer), StringComparison.Ordinal);
         Assert.Contains(
             "is not a Firecloud backup",
             AssertRejected("PK and so on, a file of another kind"u8.ToArray()),
@@ -196,6 +205,7 @@ public sealed class BackupFileTests : IDisposable
     [Theory]
     [InlineData(Format3, 30_000, 3)]
     [InlineData(Format4, 30_000, 7)]
+    [InlineData(Format5, 30_000, 7)]
     public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs, int count)
     {
         var file = Path.Combine(_directory, "golden");
@@ -203,20 +213,23 @@ public sealed class BackupFileTests : IDisposable
         using var reader = new BackupReader(file);
         var expected = GoldenRecords(leaseMs).Append(GoldenHash).Concat(GoldenTrees).Take(count);
         Assert.Equal(expected.Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
-        Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
+        Assert.Equal(Header with { Members = reader.Header.Members, Format = reader.Header.Format }, reader.Header);
+        Assert.Equal(hex == Format5, reader.Header.HasSameShards(Header.Shards));
     }
 
     [Fact]
     public void Every_backup_format_has_a_golden_file() =>
         Assert.Equal(
             Enumerable.Range((int)BackupFormat.MinFormat, (int)(BackupFormat.Format - BackupFormat.MinFormat + 1)),
-            new[] { Format3, Format4 }.Select(hex => BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8)))
+            new[] { Format3, Format4, Format5 }.Select(hex =>
+                BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8))
+            )
         );
 
     [Fact]
     public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
         Assert.Equal(
-            Format4,
+            Format5,
             Convert.ToHexString(File.ReadAllBytes(WriteBackup([.. GoldenRecords(30_000), GoldenHash, .. GoldenTrees])))
         );
 

@@ -33,7 +33,7 @@ public sealed class LostCellTests : IDisposable
         var (lost, kept) = (GetKeys(map, 0), GetKeys(map, 1));
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => new CellRestore(client, 0).RunAsync(full, null, default));
         await cluster.CrashAsync(0);
-        var slot = (UInt128)(uint)new Key(lost[0]).Shard(map.Shards.Count) << 96;
+        var slot = (UInt128)(uint)new Key(lost[0]).HashSlot << 96;
         Assert.Equal(0, map.Shards[TransactionKeys.ForSlot(slot).Shard(map.Shards.Count)].Cell);
         var held = new TransactionLock(new TransactionId(slot, 1), (await client.GetAsync(kept[0]))!.Version.Value, 1, 100);
         Assert.Equal(
@@ -50,7 +50,11 @@ public sealed class LostCellTests : IDisposable
         }
         cluster.StartNode(0);
         var restore = new CellRestore(client, 0);
-        foreach (var (file, remedy) in new[] { (partial.File, "--partial"), (WriteForeignBackup(), "--force") })
+        // Before hash slots, a shard with the number of another cell's shard also had keys of this cell.
+        var old = OldBackups.Write(_directory, partial.Header with { MissingShards = [.. map.GetShards(1)] });
+        foreach (
+            var (file, remedy) in new[] { (partial.File, "--partial"), (old, "--partial"), (WriteForeignBackup(), "--force") }
+        )
             Assert.Contains(
                 remedy,
                 (await Assert.ThrowsAsync<FirecloudRefusedException>(() => restore.RunAsync(file, null, default))).Message

@@ -172,6 +172,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         await GetClient(remote).PutAsync(new string('k', 100), "v");
         await AssertRefusedAsync(new string('k', 101), "101 bytes, but the limit is 100 (firecloud.limits.key)");
         await AssertRefusedAsync("\0firecloud\0mine", "reserved for internal use");
+        await AssertRefusedAsync("\0db\01\0mine", "reserved for numbered databases");
 
         async Task AssertRefusedAsync(string key, string message)
         {

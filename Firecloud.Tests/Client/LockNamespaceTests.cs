@@ -131,6 +131,14 @@ public sealed class LockNamespaceTests : IAsyncLifetime
         Assert.Equal("nil", await redis.ExecuteAsync("FIRECLOUD.LOCK", Name, "me", "60000"));
     }
 
+    [Theory, InlineData("GET #"), InlineData("MSET a 1 # 2"), InlineData("RPUSH # a"), InlineData("FIRECLOUD.LOCK # me 1000")]
+    public async Task Keys_and_lock_names_with_the_database_prefix_are_refused(string command)
+    {
+        await using var redis = await _cluster.ConnectAsync();
+        var words = command.Replace("#", "\0db\01\0a", StringComparison.Ordinal).Split(' ');
+        Assert.Contains(DatabaseKeys.Error, await redis.ExecuteAsync(words), StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData(0, typeof(ArgumentException), "The lock name is empty.")]
     [InlineData(

@@ -58,7 +58,10 @@ public sealed class PublicSurfaceTests
     public void Changelog_names_the_oldest_supported_client_of_the_latest_release()
     {
         var releases = File.ReadAllText(Path.Combine(Command.Root, "CHANGELOG.md")).Split("\n## ");
-        Assert.Matches(@"The oldest supported \.NET client is \d+\.\d+\.\d+", releases[1]);
+        Assert.Matches(
+            @"The oldest supported \.NET client is \d+\.\d+\.\d+",
+            releases.First(release => char.IsAsciiDigit(release[0]))
+        );
     }
 
     [Fact]

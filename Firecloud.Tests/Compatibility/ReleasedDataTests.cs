@@ -2,6 +2,7 @@
 //   node-0/store   the data directory of a single node, with a table file, a blob file and a write-ahead log to replay
 //   spare          the data directory and the assignment of a member that joined later, with the rows that a single node lacks
 //   keys.*         a backup and an export of the node
+// The versions whose storage format is not supported have only the backup and the export.
 using System.Reflection;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Spare;
@@ -9,6 +10,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
+using Firecloud.Tests.Backup;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -33,6 +35,8 @@ public sealed class ReleasedDataTests : IDisposable
     private readonly WorkDirectory _work = new();
 
     public static TheoryData<string> Versions => [.. GetVersions()];
+
+    public static TheoryData<string> StoreVersions => [.. GetStoreVersions()];
 
     private string BackupFile => Path.Combine(_work.Path, "keys.backup");
 
@@ -65,7 +69,7 @@ public sealed class ReleasedDataTests : IDisposable
 
     public void Dispose() => _work.Dispose();
 
-    [Theory, MemberData(nameof(Versions))]
+    [Theory, MemberData(nameof(StoreVersions))]
     public async Task Node_serves_a_data_directory_written_by_a_released_version(string version)
     {
         Load(version);
@@ -93,6 +97,25 @@ public sealed class ReleasedDataTests : IDisposable
         Assert.True(string.CompareOrdinal(token, await node.ExecuteAsync("GET token")) > 0);
     }
 
+    [Fact]
+    public async Task Node_restores_an_old_partial_backup_with_more_shards_unless_a_key_has_the_database_prefix()
+    {
+        await using var node = await SampleData.StartAsync();
+        var header = new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 65536, [("a:1", 1)]) { MissingShards = [65535] };
+        var error = await Assert.ThrowsAsync<FirecloudRefusedException>(() => RestoreAsync("a", "\0db\01\0a"));
+        Assert.Contains("reserved for numbered databases", error.Message, StringComparison.Ordinal);
+        Assert.Equal(0, await node.Client.CountAsync(KeyRange.All));
+
+        await RestoreAsync("a", "\0db");
+        Assert.Equal(2, await node.Client.CountAsync(KeyRange.All));
+
+        Task RestoreAsync(params string[] keys)
+        {
+            var records = Array.ConvertAll(keys, key => new BackupRecord(Make.Bytes(key), [1], Make.Version(1, 1), 0));
+            return FirecloudBackup.RestoreAsync(node.Client, OldBackups.Write(_work.Path, header, records), allowsPartial: true);
+        }
+    }
+
     [Theory, MemberData(nameof(Versions))]
     public async Task Node_imports_an_export_from_a_released_version(string version)
     {
@@ -103,7 +126,7 @@ public sealed class ReleasedDataTests : IDisposable
         await node.VerifyAsync();
     }
 
-    [Theory, MemberData(nameof(Versions))]
+    [Theory, MemberData(nameof(StoreVersions))]
     public void Store_reads_member_state_written_by_a_released_version(string version)
     {
         Load(version);
@@ -118,7 +141,7 @@ public sealed class ReleasedDataTests : IDisposable
     }
 
     // Members of different versions compare these hashes, which depend on the shard, the leaf and the digest of each record.
-    [Theory, MemberData(nameof(Versions))]
+    [Theory, MemberData(nameof(StoreVersions))]
     public void Merkle_tree_hashes_match_those_of_released_versions(string version)
     {
         Load(version);
@@ -141,7 +164,7 @@ public sealed class ReleasedDataTests : IDisposable
             new List<(Key Key, StoredRecord Stored)>(),
             new List<BackupRecord>()
         );
-        foreach (var version in GetVersions())
+        foreach (var version in GetStoreVersions())
         {
             Load(version);
             Assert.All(["*.sst", "*.blob", "*.log"], files =>
@@ -200,6 +223,8 @@ public sealed class ReleasedDataTests : IDisposable
     }
 
     private static IEnumerable<string> GetVersions() => new DirectoryInfo(Fixtures).GetDirectories().Select(d => d.Name);
+
+    private static IEnumerable<string> GetStoreVersions() => GetVersions().Except(["1.0.0-rc.1", "1.0.0-rc.2"]);
 
     // Copies a directory without the files that hold no data, such as RocksDB's diagnostic log, which contains local paths.
     private static void Copy(string from, string to)

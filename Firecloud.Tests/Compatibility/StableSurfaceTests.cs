@@ -26,7 +26,7 @@ public sealed class StableSurfaceTests
 
     [Theory]
     [InlineData("README.md", @"This is version ([^,]+),")]
-    [InlineData("CHANGELOG.md", @"\A[^\n]*\n[^#]*## (\S+)")]
+    [InlineData("CHANGELOG.md", @"\A(?s:.*?)^## (\d\S+)")]
     [InlineData("samples/console/console.csproj")]
     [InlineData("samples/shop/shop.csproj")]
     [InlineData("samples/web/web.csproj")]

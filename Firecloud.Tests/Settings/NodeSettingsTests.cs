@@ -134,8 +134,8 @@ public class NodeSettingsTests
     [InlineData("firecloud.node = 4", "firecloud.node = 4", "There are 4 members, so the allowed range is 0 to 3")]
     [InlineData("firecloud.node = 8", "firecloud.node = 8", "out of range. The allowed range is -1 to 7")]
     [InlineData("firecloud.node = one", "firecloud.node = one", "Expected a number from -1 to 7")]
-    [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "allowed range is 1 to 65536")]
-    [InlineData("firecloud.shards = 65537", "firecloud.shards = 65537", "allowed range is 1 to 65536")]
+    [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "allowed range is 1 to 16384")]
+    [InlineData("firecloud.shards = 16385", "firecloud.shards = 16385", "allowed range is 1 to 16384")]
     [InlineData("firecloud.storage.kind = disc", "firecloud.storage.kind = disc", "must be disk or memory")]
     [InlineData("firecloud.storage.data-dir = null", "firecloud.storage.data-dir = null", "expected a string")]
     [InlineData(

@@ -15,7 +15,9 @@ public class RecordTypeEncodingTests
     [InlineData(ValueKind.String, ValueKind.String, $"31{Version}01AA01BB0000")]
     [InlineData(ValueKind.Hash, ValueKind.String, $"B1{Version}0101AA01BB0000")]
     [InlineData(ValueKind.String, ValueKind.Hash, $"B1{Version}0801AA01BB0000")]
-    internal void Encoded_record_has_an_extension_byte_only_for_a_Redis_hash(ValueKind kind, ValueKind previousKind, string hex)
+    [InlineData(ValueKind.SortedSetTree, ValueKind.SetTree, $"B1{Version}370001AA01BB0000")]
+    [InlineData(ValueKind.SortedSetTree, ValueKind.SortedSetTree, $"B1{Version}3F000001AA01BB0000")]
+    internal void Encoded_record_has_an_extension_only_for_a_collection(ValueKind kind, ValueKind previousKind, string hex)
     {
         var record = new Record
         {
@@ -33,7 +35,9 @@ public class RecordTypeEncodingTests
     [Theory]
     [InlineData("41")]
     [InlineData("81")]
-    public void Record_is_rejected_when_it_has_a_reserved_flag(string extension) =>
+    [InlineData("07F0")]
+    [InlineData("38F0")]
+    public void Record_is_rejected_when_it_has_an_invalid_extension(string extension) =>
         Assert.Throws<MalformedBytesException>(() =>
         {
             var reader = new ByteReader(Convert.FromHexString($"B1{Version}{extension}01AA01BB0000"), 4, 1);

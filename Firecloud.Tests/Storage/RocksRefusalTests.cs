@@ -83,7 +83,7 @@ public sealed class RocksRefusalTests : IDisposable
 
     [Theory]
     [InlineData(1)]
-    [InlineData(RocksLayout.OldestFormat - 1)]
+    [InlineData(RocksLayout.Format - 1)]
     [InlineData(RocksLayout.Format + 1)]
     public void Store_refuses_an_unsupported_format_and_leaves_the_directory_unmodified(ulong format)
     {
@@ -103,18 +103,17 @@ public sealed class RocksRefusalTests : IDisposable
                 : "To keep the data, start the version of Firecloud that wrote the directory, run "
                     + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.";
         AssertRefusedAndUnmodified(
-            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only formats 11 to 12. "
+            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 13. "
                 + $"Nothing was changed. {remedy}"
         );
     }
 
-    [Fact]
-    public void Store_marks_a_directory_of_the_previous_format_with_the_current_one()
+    [Theory, InlineData(11), InlineData(12)]
+    public void Store_leaves_a_directory_with_the_marker_of_an_older_format_unmodified(int format)
     {
         _fixture.Open().Dispose();
-        File.Move(_fixture.Files(StoreFormat.MarkerFileName).Single(), Path.Combine(_fixture.DataDirectory, "format-11"));
-        _fixture.Open().Dispose();
-        Assert.Single(_fixture.Files(StoreFormat.MarkerFileName));
+        File.Move(_fixture.Files(StoreFormat.MarkerFileName).Single(), Path.Combine(_fixture.DataDirectory, $"format-{format}"));
+        AssertRefusedAndUnmodified("run 'firecloud backup', and run 'firecloud restore'");
     }
 
     [Theory, InlineData(true), InlineData(false)]

@@ -12,8 +12,8 @@ internal static class CellMessageSamples
     private const string NoCluster = "0000000000000000";
     private const string MembersHex = "01 0161 01 01 01";
     private const string MapHex =
-        $"03 0100 0700000000000000 0503 04 {ShardsHex} 02 000101 {MembersHex} 01 030201 {MembersHex} 01";
-    private const string ShardsHex = "0309010000 00000000 00000000 00000000";
+        $"03 010000 0700000000000000 0503 04 {ShardsHex} 02 000101 {MembersHex} 01 030201 {MembersHex} 01";
+    private const string ShardsHex = "00000000 0309010000 00000000 00000000";
 
     private static readonly Configuration Members = new([new Member("a", 1)], new Votes([1]), shards: 4);
 
@@ -104,7 +104,7 @@ internal static class CellMessageSamples
         {
             Cell = random.Next(100),
             Members = [.. Enumerable.Range(0, random.Next(5)).Select(i => new Member($"host{i}", random.Next(1, 65536)))],
-            Shards = [.. Enumerable.Range(0, random.Next(5)).Select(_ => random.Next(65536))],
+            Shards = [.. Enumerable.Range(0, random.Next(5)).Select(_ => random.Next(16384))],
             Mode = (BalancerMode)random.Next(1, 4),
             IsDryRun = random.Next(2) == 0,
         };

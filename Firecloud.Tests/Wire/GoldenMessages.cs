@@ -17,6 +17,7 @@ internal static class GoldenMessages
     private static readonly RecordVersion Version = new(Ballot, 5);
     private static readonly RequestId Id = new(0x1817161514131211, 9);
     private static readonly Key Key = new("go");
+    private static readonly Key KeyInShard200 = new("7u");
 
     private static readonly Record Record = new()
     {
@@ -53,15 +54,15 @@ internal static class GoldenMessages
                 1,
                 Boot,
                 [
-                    new(ReplicaOperation.Prepare, 1, 200, Ballot, Key, null),
-                    new(ReplicaOperation.Accept, 2, 200, Ballot, Key, Record),
+                    new(ReplicaOperation.Prepare, 1, 200, Ballot, KeyInShard200, null),
+                    new(ReplicaOperation.Accept, 2, 200, Ballot, KeyInShard200, Record),
                     new(ReplicaOperation.Confirm, 3, 200, Ballot, default, null),
-                    new(ReplicaOperation.Read, 4, 200, default, Key, null),
+                    new(ReplicaOperation.Read, 4, 200, default, KeyInShard200, null),
                 ]
             ),
-            "0101 0000000000000000 0201 0102030405060708 040101C801AC0202676F0202C801AC0202676F3F0501AC0202 0102030405060708 "
+            "0101 0000000000000000 0201 0102030405060708 040101C801AC020237750202C801AC020237753F0501AC0202 0102030405060708 "
                 + "0402AABB0601CC01AC0202 0102030405060708 030281 1112131415161718 09050303 1112131415161718 09010100 "
-                + "0102030405060708 07000303C801AC020404C80102676F"
+                + "0102030405060708 07000303C801AC020404C801023775"
         ),
         (
             "replica response: ok, record, absent, refused, too old",
@@ -205,11 +206,7 @@ internal static class GoldenMessages
             new AnnouncementBatch(1, [new(200, Ballot, Version), new(0, Ballot, default)]),
             "0105 0000000000000000 0102C80101AC0202 0102030405060708 01AC0202 0102030405060708 050001AC0202 0102030405060708 00"
         ),
-        (
-            "hand-overs",
-            new HandOverBatch(1, Ballot, HasReleased: true),
-            "013F 0000000000000000 01 01 C801 01AC0202 0102030405060708 01 03"
-        ),
+        ("hand-overs", new HandOverBatch(1, Ballot, HasReleased: true), "013F 0000000000000000 01 01AC0202 0102030405060708 01"),
         (
             "heartbeat response",
             new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
@@ -281,13 +278,20 @@ internal static class GoldenMessages
                 1,
                 Boot,
                 [
-                    new(ReplicaOperation.Purge, 0, 200, Ballot, Key, new Record { Version = Version, Modified = Version }),
+                    new(
+                        ReplicaOperation.Purge,
+                        0,
+                        200,
+                        Ballot,
+                        KeyInShard200,
+                        new Record { Version = Version, Modified = Version }
+                    ),
                     new(
                         ReplicaOperation.Repair,
                         0,
                         200,
                         default,
-                        Key,
+                        KeyInShard200,
                         new Record
                         {
                             Version = Version,
@@ -297,7 +301,7 @@ internal static class GoldenMessages
                     ),
                 ]
             ),
-            "0101000000000000000002010102030405060708020500C801AC0202676F200500000600C80102676F2101AC"
+            "0101000000000000000002010102030405060708020500C801AC02023775200500000600C8010237752101AC"
                 + "020201020304050607080501AA0000"
         ),
         ("incarnation request", new IncarnationRequest(1, Boot), "010C0000000000000000010102030405060708"),

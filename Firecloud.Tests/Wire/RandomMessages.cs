@@ -249,7 +249,7 @@ internal sealed class RandomMessages(Random random)
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
-    private ValueKind Kind() => (ValueKind)random.Next(4);
+    private ValueKind Kind() => (ValueKind)random.Next((int)ValueKinds.Highest + 1);
 
     private WatchedState State()
     {

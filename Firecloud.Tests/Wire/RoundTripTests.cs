@@ -61,7 +61,7 @@ public class RoundTripTests(ITestOutputHelper output)
     public void Encoder_rejects_values_that_the_decoder_would_reject()
     {
         var ballot = new Ballot(1, Ballot.MaxRound, RandomMessages.Members - 1, 5);
-        AssertRoundTrips(ballot, RandomMessages.Shards - 1, new Key("ju")); // The key "ju" belongs to the last shard.
+        AssertRoundTrips(ballot, RandomMessages.Shards - 1, new Key("fv")); // The key "fv" belongs to the last shard.
         AssertRejected(ballot with { Round = Ballot.MaxRound + 1 }, 0, new Key("k"));
         AssertRejected(ballot with { Node = RandomMessages.Members }, 0, new Key("k"));
         AssertRejected(ballot, RandomMessages.Shards, new Key("k"));

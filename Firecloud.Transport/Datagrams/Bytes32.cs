@@ -1,4 +1,4 @@
-// A 32-byte value type for public keys and hashes, so that handshake fields need no array allocations.
+// A 32-byte value type for coordinates and hashes, so that handshake fields need no array allocations.
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 

@@ -4,7 +4,7 @@
 // attempts. The session token is derived from the boot IDs and nonces of both endpoints.
 //
 // The fields are little-endian, with these sizes in bytes: boot ID 8, nonce 8, echo 8, cookie 8, window 8, address length 2,
-// address (ASCII), max version 1, min version 1, length 2 (counted from the max version), session 8, ephemeral key 32.
+// address (ASCII), max version 1, min version 1, length 2 (counted from the max version), session 8, ephemeral key 64.
 //
 // The fields up to and including the length never move, so that any two releases can read each other's version range. A later
 // version may append fields, which this version skips by using the length. The range is authenticated like every other field, so
@@ -34,7 +34,7 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     private const int PrefixSize = 4;
     private const int SessionOffset = 4;
     private const int KeyOffset = 12;
-    private const int ExtensionSize = KeyOffset + Bytes32.Size;
+    private const int ExtensionSize = KeyOffset + EphemeralKey.Size;
 
     /// <summary>
     /// The maximum length of an Akka address, which covers the scheme, the system name, a 253-character host name and the port.
@@ -57,13 +57,16 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     /// Gets the sender's ephemeral public key, which is all zeros if no secret is configured. A Retry datagram has no key, and
     /// reuses this field to report the address from which the Hello arrived (see HandshakeDatagrams.CreateRetry).
     /// </summary>
-    public Bytes32 Key { get; init; }
+    public EphemeralKey Key { get; init; }
 
     /// <summary>
     /// Gets the hash of the fields that stay the same during one handshake attempt. The hash is an input to the derivation of the
     /// session keys.
     /// </summary>
     public Bytes32 Digest { get; init; }
+
+    /// <summary>Gets the serialized size in bytes, without padding.</summary>
+    public int Size => FixedSize + Address.Length + ExtensionSize;
 
     /// <summary>Serializes the handshake fields.</summary>
     /// <param name="destination">The destination buffer, which must hold at least <see cref="PaddedSize"/> bytes.</param>
@@ -135,7 +138,7 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
         hello = hello with
         {
             Session = BinaryPrimitives.ReadUInt64LittleEndian(extension[SessionOffset..]),
-            Key = Bytes32.From(extension[KeyOffset..]),
+            Key = EphemeralKey.From(extension[KeyOffset..]),
             Digest = ComputeDigest(payload[..(offset + length)], offset),
         };
         return true;

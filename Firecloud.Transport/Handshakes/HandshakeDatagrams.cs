@@ -50,7 +50,7 @@ internal sealed class HandshakeDatagrams(
         return new(bootId, 0, hello.Nonce, cookie, settings.Session.ReceiveWindowBytes, address)
         {
             Versions = versions,
-            Key = field,
+            Key = new EphemeralKey(field, default),
         };
     }
 
@@ -60,7 +60,7 @@ internal sealed class HandshakeDatagrams(
     /// </summary>
     public static PeerKey GetObservedSource(in Hello retry)
     {
-        var field = retry.Key;
+        var field = retry.Key.X;
         return PeerKey.Read(field);
     }
 

@@ -131,7 +131,8 @@ internal sealed class HandshakeListener(UdpNode node)
     private void OnHello(in Hello hello, SecretKey? secret, int length, SocketAddress from, PeerKey key, int via)
     {
         var nowUs = MonotonicClock.NowUs;
-        if (length < Hello.PaddedSize)
+        var hasCommonVersion = node.Versions.Negotiate(hello.Versions) is not null;
+        if (hasCommonVersion && length < Hello.PaddedSize)
         {
             node.Rejections.Count(DatagramError.Malformed, from, nowUs);
             return;
@@ -140,10 +141,11 @@ internal sealed class HandshakeListener(UdpNode node)
             return; // The peer will retransmit its Hello.
         // Also send a Retry if the peer has no protocol version in common with this node. The Retry carries the local version
         // range, so that the peer can log the mismatch.
-        if (node.Versions.Negotiate(hello.Versions) is null || !_cookies.IsValid(hello, key, nowUs))
+        if (!hasCommonVersion || !_cookies.IsValid(hello, key, nowUs))
         {
             var retry = node.Handshakes.CreateRetry(hello, _cookies.Compute(hello, key, nowUs), key);
-            node.Handshakes.Send(DatagramKind.Retry, retry, secret, from, key, replyVia: via);
+            if (retry.Size <= length) // Another version may use less padding.
+                node.Handshakes.Send(DatagramKind.Retry, retry, secret, from, key, replyVia: via);
             return;
         }
         ClientGroup? group = null;

@@ -1,43 +1,41 @@
-// An ephemeral X25519 key pair (RFC 7748) for one session. .NET does not provide X25519 on Linux, so this class uses NaCl.Net,
-// which is managed, portable and small enough to ship with every client.
+// An ephemeral ECDH key pair for one session. The curve is P-256, which .NET provides on every platform.
 //
-// Key generation and key agreement take about 100 microseconds each, so a responder performs them only after it has validated the
-// peer's address.
+// Key generation and key agreement are expensive, so a responder performs them only after it has validated the peer's address.
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;
-using NaCl;
 
 namespace Firecloud.Transport.Sealing;
 
 internal sealed class KeyPair : IDisposable
 {
-    private readonly byte[] _private;
+    private readonly ECDiffieHellman _key = ECDiffieHellman.Create(ECCurve.NamedCurves.nistP256);
 
     public KeyPair()
-        : this(RandomNumberGenerator.GetBytes(Bytes32.Size)) { }
-
-    /// <param name="secret">
-    /// The 32 random bytes of the private key. The key pair takes ownership of the array and clears it on disposal.
-    /// </param>
-    internal KeyPair(byte[] secret)
     {
-        _private = secret;
-        Public = Bytes32.From(Curve25519.ScalarMultiplicationBase(secret));
+        var point = _key.ExportParameters(includePrivateParameters: false).Q;
+        Public = new EphemeralKey(Bytes32.From(point.X), Bytes32.From(point.Y));
     }
 
-    public Bytes32 Public { get; }
+    public EphemeralKey Public { get; }
 
     /// <summary>Computes the shared secret from the peer's public key.</summary>
-    /// <returns>
-    /// The shared secret, or null if it is all zeros because the peer's key has a small order (RFC 7748, section 6.1).
-    /// </returns>
-    public byte[]? DeriveSharedSecret(in Bytes32 peer)
+    /// <returns>The shared secret, or null if the peer's key is not a point on the curve.</returns>
+    public byte[]? DeriveSharedSecret(in EphemeralKey peer)
     {
-        Span<byte> peerKey = stackalloc byte[Bytes32.Size];
-        peer.CopyTo(peerKey);
-        var shared = new byte[Bytes32.Size];
-        Curve25519.ScalarMultiplication(shared, _private, peerKey);
-        return CryptographicOperations.FixedTimeEquals(shared, stackalloc byte[Bytes32.Size]) ? null : shared;
+        var point = new ECPoint { X = new byte[Bytes32.Size], Y = new byte[Bytes32.Size] };
+        peer.X.CopyTo(point.X);
+        peer.Y.CopyTo(point.Y);
+        try
+        {
+            using var imported = ECDiffieHellman.Create(new ECParameters { Curve = ECCurve.NamedCurves.nistP256, Q = point });
+            using var peerKey = imported.PublicKey;
+            return _key.DeriveRawSecretAgreement(peerKey);
+        }
+        catch (Exception e) when (e is CryptographicException or { InnerException: CryptographicException })
+        {
+            // The import validates the point. On Windows, the error is wrapped in a PlatformNotSupportedException.
+            return null;
+        }
     }
 
     /// <summary>
@@ -49,5 +47,5 @@ internal sealed class KeyPair : IDisposable
         pair.DeriveSharedSecret(pair.Public);
     }
 
-    public void Dispose() => CryptographicOperations.ZeroMemory(_private);
+    public void Dispose() => _key.Dispose();
 }

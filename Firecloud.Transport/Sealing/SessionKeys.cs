@@ -1,5 +1,5 @@
 // Derives the keys of a session according to the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The
-// configured secret is the pre-shared key that protects the handshake. Each endpoint sends a fresh X25519 key, and HKDF-Extract
+// configured secret is the pre-shared key that protects the handshake. Each endpoint sends a fresh P-256 key, and HKDF-Extract
 // mixes the resulting Diffie-Hellman value into the secret, like Noise's MixKey. The keys also depend on the digests of both
 // endpoints' handshake fields, so endpoints that saw different handshakes derive different keys.
 //

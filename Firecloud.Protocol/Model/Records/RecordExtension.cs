@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 /// <remarks>
 /// Bits 0 to 2 hold the type of the value, and bits 3 to 5 hold the type of the previous value. Bit 6 is set if a transaction
-/// lock follows the byte, and bit 7 is set if the extension ends with the version at which a distributed lock was acquired.
+/// lock is present, and bit 7 is set if the extension ends with the version at which a distributed lock was acquired.
 /// </remarks>
 /// <param name="ValueKind">The type of <see cref="Record.Value"/>.</param>
 /// <param name="PreviousKind">The type of <see cref="Record.Previous"/>.</param>
@@ -18,8 +18,8 @@ internal readonly record struct RecordExtension(
     RecordVersion Acquired
 )
 {
-    private const int KindBits = 3;
-    private const int KindMask = (1 << KindBits) - 1;
+    private const int KindBits = ValueKindBits.FieldBits;
+    private const int KindMask = ValueKindBits.MaxField;
     private const int HasLock = 1 << (2 * KindBits);
     private const int HasAcquired = HasLock << 1;
 
@@ -38,8 +38,8 @@ internal readonly record struct RecordExtension(
     {
         var bits = reader.ReadByte();
         return new RecordExtension(
-            ValueKindBits.FromNumber(bits & KindMask),
-            ValueKindBits.FromNumber((bits >> KindBits) & KindMask),
+            ValueKindBits.ReadAfterField(ref reader, bits & KindMask),
+            ValueKindBits.ReadAfterField(ref reader, (bits >> KindBits) & KindMask),
             (bits & HasLock) != 0 ? TransactionLock.Read(ref reader) : null,
             (bits & HasAcquired) != 0 ? reader.ReadVersion() : RecordVersion.None
         );
@@ -51,7 +51,10 @@ internal readonly record struct RecordExtension(
         if (!IsNeeded)
             return;
         var fields = (Lock is null ? 0 : HasLock) | (Acquired.IsNone ? 0 : HasAcquired);
-        writer.WriteByte((byte)((int)ValueKind | ((int)PreviousKind << KindBits) | fields));
+        var kinds = ValueKindBits.ToField(ValueKind) | (ValueKindBits.ToField(PreviousKind) << KindBits);
+        writer.WriteByte((byte)(kinds | fields));
+        ValueKindBits.WriteOverflow(writer, ValueKind);
+        ValueKindBits.WriteOverflow(writer, PreviousKind);
         Lock?.Write(writer);
         if (!Acquired.IsNone)
             writer.WriteVersion(Acquired);

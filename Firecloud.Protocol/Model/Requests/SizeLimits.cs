@@ -19,6 +19,8 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
             return EmptyKeyError;
         if (!allowReservedKeys && ReservedKeys.Contains(key))
             return ReservedKeys.Error;
+        if (DatabaseKeys.Contains(key))
+            return DatabaseKeys.Error;
         if (key.Length > MaxKeyBytes)
             return $"The key has {key.Length} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key).";
         return ValidateValue(valueLength);
@@ -35,6 +37,8 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         var nameLength = LockNames.TrimPrefix(key).Length;
         if (nameLength == 0)
             return LockNames.EmptyNameError;
+        if (DatabaseKeys.Contains(LockNames.TrimPrefix(key)))
+            return DatabaseKeys.Error;
         if (nameLength > MaxKeyBytes)
             return $"The lock name has {nameLength} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter name.";
         return ValidateValue(valueLength);

@@ -47,7 +47,7 @@ internal sealed class Configuration
     /// The members, in the same order on every node. A member's position in the list is its member index.
     /// </param>
     /// <param name="votes">The votes, with one entry per member.</param>
-    /// <param name="shards">The number of shards, from 1 to 65536. The number is fixed for the lifetime of the cluster.</param>
+    /// <param name="shards">The number of shards, from 1 to 16384. The number is fixed for the lifetime of the cluster.</param>
     /// <param name="epoch">The epoch of the configuration, starting at <see cref="FirstEpoch"/>.</param>
     /// <exception cref="ArgumentException">
     /// The member and vote counts differ, two members have the same address, or the shard count is out of range.
@@ -70,8 +70,8 @@ internal sealed class Configuration
                     );
             }
         }
-        if (shards is < 1 or > 65536)
-            throw new ArgumentException($"The shard count is {shards}, but it must be between 1 and 65536.");
+        if (shards is < 1 or > HashSlots.Count)
+            throw new ArgumentException($"The shard count is {shards}, but it must be between 1 and {HashSlots.Count}.");
         Members = members;
         Votes = votes;
         Shards = shards;

@@ -32,11 +32,11 @@ public class ConfigurationTests
         AssertRejected("Two members have the address a:1. Each member needs a unique address", () =>
             new Configuration([twoMembers[0], twoMembers[0]], new Votes([1, 1]), 1)
         );
-        AssertRejected("The shard count is 0, but it must be between 1 and 65536", () =>
+        AssertRejected("The shard count is 0, but it must be between 1 and 16384", () =>
             new Configuration(twoMembers, new Votes([1, 1]), 0)
         );
-        AssertRejected("The shard count is 65537, but it must be between 1 and 65536", () =>
-            new Configuration(twoMembers, new Votes([1, 1]), 65537)
+        AssertRejected("The shard count is 16385, but it must be between 1 and 16384", () =>
+            new Configuration(twoMembers, new Votes([1, 1]), 16385)
         );
 
         static void AssertRejected(string message, Func<Configuration> create) =>

@@ -23,6 +23,29 @@ public sealed class HashTagTests
         Assert.Equal(expected, new Key(LockNames.ToKey(Make.Bytes(name))).HashSlot);
     }
 
+    [Theory]
+    [InlineData("foo", 12182)]
+    [InlineData("bar", 5061)]
+    [InlineData("123456789", 0x31C3)]
+    [InlineData("somekey", 11058)]
+    [InlineData("foo{hash_tag}", 2515)]
+    public void Key_and_its_pages_have_the_hash_slot_of_Redis_in_every_database(string name, int hashSlot) =>
+        Assert.All([new Key(name), new Key($"\0db\01\0{name}"), new Key($"\0db\015\0{name}")], key =>
+            Assert.Equal((hashSlot, hashSlot), (key.HashSlot, PageKeys.Create(key, 1, 1).HashSlot))
+        );
+
+    [Theory, InlineData(1), InlineData(3), InlineData(7), InlineData(256), InlineData(1001), InlineData(16383), InlineData(16384)]
+    public void Shards_divide_the_hash_slots_into_consecutive_ranges_of_similar_size(int shards)
+    {
+        Assert.Equal((0, HashSlots.Count), (HashSlots.GetFirst(0, shards), HashSlots.GetFirst(shards, shards)));
+        for (var shard = 0; shard < shards; shard++)
+        {
+            var (first, end) = (HashSlots.GetFirst(shard, shards), HashSlots.GetFirst(shard + 1, shards));
+            Assert.InRange(end - first, HashSlots.Count / shards, (HashSlots.Count / shards) + 1);
+            Assert.Equal((shard, shard), (HashSlots.ToShard(first, shards), HashSlots.ToShard(end - 1, shards)));
+        }
+    }
+
     [Fact]
     public void Keys_with_the_same_hash_tag_spread_over_Merkle_tree_leaves_and_have_distinct_hashes()
     {

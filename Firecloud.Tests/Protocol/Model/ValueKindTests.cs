@@ -90,5 +90,13 @@ public class ValueKindTests
         Assert.Null(requests[^1].ValidationError);
     }
 
+    [Theory, InlineData(6, "C1"), InlineData(7, "E100"), InlineData(8, "E101"), InlineData(255, "E1F8")]
+    public void Flags_byte_can_carry_every_type_number(byte number, string hex)
+    {
+        var writer = new ByteWriter(0, 0);
+        ValueKindBits.WriteWithFlags(writer, (ValueKind)number, flags: 1);
+        Assert.Equal(hex, Convert.ToHexString(writer.ToArray()));
+    }
+
     private static Record Write(Operation put) => Record.ForBlindWrite(Make.Version(1, 1), default, put.Decide(Record.None));
 }

@@ -148,7 +148,7 @@ public class RangeMergeTests
     public void Read_in_Merkle_leaf_order_covers_a_bounded_number_of_leaves_per_round()
     {
         var request = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { InLeafOrder = true };
-        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, shards: 65536);
+        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, shards: 16384);
         Assert.Equal(LeafOrder.GetInterval(0, 4096), read.CreatePageRequest(Self, 0).Interval);
     }
 

@@ -99,7 +99,7 @@ public class DatagramLayoutTests
         var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddressLength))
         {
             Session = 6,
-            Key = Bytes32.From([.. Enumerable.Range(1, 32).Select(i => (byte)i)]),
+            Key = EphemeralKey.From([.. Enumerable.Range(1, 64).Select(i => (byte)i)]),
         }.WithDigest();
         var length = hello.Write(bytes);
         Assert.Equal(Hello.PaddedSize, length);
@@ -116,12 +116,12 @@ public class DatagramLayoutTests
     [Fact]
     public void Hello_layout_is_stable_and_forward_compatible()
     {
-        var key = Enumerable.Range(0x40, 32).Select(i => (byte)i).ToArray();
+        var key = Enumerable.Range(0x40, 64).Select(i => (byte)i).ToArray();
         var hello = new Hello(1, 2, 3, 4, 5, "a:b")
         {
             Versions = new VersionRange(3, 5),
             Session = 6,
-            Key = Bytes32.From(key),
+            Key = EphemeralKey.From(key),
         };
         var bytes = new byte[Hello.PaddedSize];
         var length = hello.Write(bytes);
@@ -134,7 +134,7 @@ public class DatagramLayoutTests
                 + "0300613A62"
                 + "05"
                 + "03"
-                + "2C00"
+                + "4C00"
                 + "0600000000000000"
                 + Convert.ToHexString(key),
             Convert.ToHexString(bytes, 0, length)
@@ -142,7 +142,7 @@ public class DatagramLayoutTests
         // A Hello from a newer, compatible protocol version is parsed even though it has additional trailing bytes.
         byte[] later = [.. bytes[..length], 7, 7, 7];
         var supported = VersionRange.Supported.Max;
-        (later[45], later[47]) = (supported, 47);
+        (later[45], later[47]) = (supported, 79);
         Assert.True(Hello.TryRead(later, out var read));
         Assert.Equal((new VersionRange(3, supported), 6UL), (read.Versions, read.Session));
         Assert.Equal(ComputeDigest(later[..16], later[32..49], later[57..]), read.Digest);
@@ -153,7 +153,7 @@ public class DatagramLayoutTests
         Assert.Equal(new VersionRange(200, 200), read.Versions);
         // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
         // the minimum version exceed the maximum version.
-        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, supported + 1) })
+        foreach (var (offset, value) in new[] { (47, 75), (47, 250), (46, supported + 1) })
         {
             var bad = bytes[..length];
             bad[45] = supported; // The length is checked only if the maximum version is supported.

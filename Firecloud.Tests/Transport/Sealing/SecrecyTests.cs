@@ -9,8 +9,9 @@ using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
+using Org.BouncyCastle.Crypto.EC;
+using Org.BouncyCastle.Math;
 using Xunit;
-using Rfc7748 = Org.BouncyCastle.Math.EC.Rfc7748;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
@@ -20,43 +21,32 @@ public class SecrecyTests
     private static readonly TimeSpan Timeout = UdpSystem.Timeout;
     private static readonly string SecretHocon = SealedSystemTests.SecretsHocon(TestSecrets.Members);
 
-    // The test vectors come from RFC 7748, section 6.1.
     [Fact]
-    public void KeyPair_matches_the_X25519_test_vectors_of_RFC_7748()
-    {
-        using var alice = new KeyPair(Convert.FromHexString("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a"));
-        var bob = Convert.FromHexString("de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f");
-        Assert.Equal("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a", ToHex(alice.Public));
-        Assert.Equal(
-            "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742",
-            Convert.ToHexStringLower(alice.DeriveSharedSecret(Bytes32.From(bob))!)
-        );
-    }
+    public void KeyPair_derives_the_same_shared_secret_as_an_independent_library() =>
+        Gen
+            .Byte.Array[Bytes32.Size]
+            .Sample(bytes =>
+            {
+                var curve = CustomNamedCurves.GetByName("P-256");
+                var secret = new BigInteger(1, bytes).SetBit(0);
+                var theirs = EphemeralKey.From(curve.G.Multiply(secret).GetEncoded(false).AsSpan(1));
+                using var pair = new KeyPair();
+                byte[] uncompressed = [4, .. new byte[EphemeralKey.Size]];
+                pair.Public.CopyTo(uncompressed.AsSpan(1));
+                var expected = curve.Curve.DecodePoint(uncompressed).Multiply(secret).Normalize().XCoord.GetEncoded();
+                Assert.Equal(expected, pair.DeriveSharedSecret(theirs));
+            });
 
     [Fact]
-    public void KeyPair_derives_the_same_shared_secret_as_an_independent_X25519_library() =>
-        Gen.Select(Gen.Byte.Array[Bytes32.Size], Gen.Byte.Array[Bytes32.Size])
-            .Sample(
-                (secret, theirs) =>
-                {
-                    var expected = new byte[Bytes32.Size];
-                    var isValid = Rfc7748.X25519.CalculateAgreement(secret, 0, theirs, 0, expected, 0);
-                    using var pair = new KeyPair([.. secret]);
-                    Assert.Equal(isValid ? expected : null, pair.DeriveSharedSecret(Bytes32.From(theirs)));
-                },
-                iter: 2_000
-            );
-
-    // A low-order public key produces an all-zero shared secret. RFC 7748, section 6.1, describes how to check for this.
-    [Fact]
-    public void KeyPair_derives_the_same_secret_as_its_peer_and_rejects_low_order_public_keys()
+    public void KeyPair_derives_the_same_secret_as_its_peer_and_rejects_points_that_are_not_on_the_curve()
     {
         using var a = new KeyPair();
         using var b = new KeyPair();
         Assert.Equal(a.DeriveSharedSecret(b.Public), b.DeriveSharedSecret(a.Public));
         Assert.NotNull(a.DeriveSharedSecret(b.Public));
         Assert.Null(a.DeriveSharedSecret(default));
-        Assert.Null(a.DeriveSharedSecret(Bytes32.From([1, .. new byte[31]])));
+        Assert.Null(a.DeriveSharedSecret(b.Public with { Y = a.Public.Y }));
+        Assert.Null(a.DeriveSharedSecret(EphemeralKey.From([.. Enumerable.Repeat(byte.MaxValue, EphemeralKey.Size)])));
         using var third = new KeyPair();
         Assert.NotEqual(a.DeriveSharedSecret(b.Public)!, a.DeriveSharedSecret(third.Public)!);
     }
@@ -107,7 +97,7 @@ public class SecrecyTests
             altered[offset] ^= 1;
             await a.Manage(new Inject(b.Address, altered));
         }
-        await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
+        await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 76)));
         await Polling.UntilAsync(
             () => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1,
             "all altered Hellos are rejected"
@@ -125,7 +115,7 @@ public class SecrecyTests
         using var newerPeer = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var port = ((IPEndPoint)newerPeer.Client.LocalEndPoint!).Port;
         await using var a = UdpSystem.Start(hocon: log.Config + SecretHocon);
-        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Versions = new VersionRange(9, 9) };
+        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Versions = new VersionRange(99, 99) };
         await newerPeer.SendAsync(CreateHandshakeDatagram(seal, DatagramKind.Hello, hello), "127.0.0.1", a.Address.Port!.Value);
         var response = (await newerPeer.ReceiveAsync().WaitAsync(Timeout)).Buffer;
         Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, seal, out var header, out var payload));
@@ -134,7 +124,7 @@ public class SecrecyTests
         Assert.True(Hello.TryRead(payload, out var ours));
         Assert.Equal(VersionRange.Supported, ours.Versions);
         var expectedMessage =
-            $"the peer supports protocol version 9, but this process supports {VersionRange.Supported}. Upgrade this process";
+            $"the peer supports protocol version 99, but this process supports {VersionRange.Supported}. Upgrade this process";
         await Polling.UntilAsync(
             () =>
                 log.Lines.Any(l =>
@@ -191,10 +181,31 @@ public class SecrecyTests
     }
 
     [Fact]
+    public async Task Version_with_a_shorter_Hello_learns_the_version_range_unless_the_response_would_be_larger()
+    {
+        var seal = new HandshakeSeal(SealTests.CreateKeyRing(TestSecrets.Members));
+        using var older = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        foreach (var size in new[] { 120, 406 })
+        {
+            var request = new byte[DatagramHeader.Size + size + seal.Overhead];
+            DatagramHeader.Direct(DatagramKind.Hello, 0, 0).Write(request);
+            var hello = new Hello(7, (ulong)size, 0, 0, 65_536, "a") { Versions = new VersionRange(8, 8) };
+            hello.Write(request.AsSpan(DatagramHeader.Size));
+            seal.Seal(request);
+            await older.SendAsync(request, "127.0.0.1", a.Address.Port!.Value);
+        }
+        var response = (await older.ReceiveAsync().WaitAsync(Timeout)).Buffer;
+        Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, seal, out _, out var payload));
+        Assert.True(Hello.TryRead(payload, out var retry));
+        Assert.Equal((406UL, VersionRange.Supported), (retry.Echo, retry.Versions));
+    }
+
+    [Fact]
     public async Task Handshake_accepts_a_later_version_whose_Hello_is_longer_and_has_unknown_fields()
     {
-        const int AddedBytes = 200;
-        const int LengthFromEnd = 42;
+        const int AddedBytes = 150;
+        const int LengthFromEnd = 74;
         var seal = new HandshakeSeal(SealTests.CreateKeyRing(TestSecrets.Members));
         using var later = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         await using var a = UdpSystem.Start(hocon: SecretHocon);
@@ -260,11 +271,4 @@ public class SecrecyTests
                 return true;
             },
         };
-
-    private static string ToHex(in Bytes32 bytes)
-    {
-        Span<byte> copy = stackalloc byte[Bytes32.Size];
-        bytes.CopyTo(copy);
-        return Convert.ToHexStringLower(copy);
-    }
 }
