@@ -58,7 +58,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public int Attempts { get; private set; }
 
     /// <summary>Gets or sets the commit mode that attempts request from the owners.</summary>
-    internal CommitMode PreferredMode { get; set; } = CommitMode.Log;
+    internal CommitMode PreferredMode { get; set; } = context.PreferredMode;
 
     /// <summary>Gets or sets the key on which the last attempt conflicted with an older transaction.</summary>
     internal TransactionKey? BlockedKey { get; set; }

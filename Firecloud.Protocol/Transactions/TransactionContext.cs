@@ -51,6 +51,9 @@ internal sealed class TransactionContext(
     /// <summary>Gets the <see cref="TransactionLock.TimeoutMs"/> of a first attempt while writes are fast.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
+    /// <summary>Gets the commit mode with which transactions start.</summary>
+    public CommitMode PreferredMode { get; init; } = CommitMode.Log;
+
     /// <summary>Gets the cache of B-tree pages, or null if there is none.</summary>
     public IPageCache? Pages { get; init; }
 

@@ -44,7 +44,8 @@ public sealed class SimOptionsTests
     public void Only_the_listed_swarms_restrict_a_protocol_mechanism()
     {
         var focused = Seeds.ToDictionary(seeds => seeds.Key.Name, seeds => seeds.Select(seeds.Key.ForSeed).ToList());
-        AssertRestricted(options => options.Proposer.LogSlots, "commit-log", "commit-log-end", "commit-log-takeovers");
+        AssertRestricted(options => options.Proposer.LogSlots);
+        AssertRestricted(options => options.PreferredMode, "commit-log", "commit-log-end", "commit-log-takeovers");
         AssertRestricted(options => options.Proposer.HandOverTimeoutMs > 0);
         AssertRestricted(options => options.Proposer.MaxDedupEntries);
         AssertRestricted(options => options.Proposer.AcceptDelayMs);

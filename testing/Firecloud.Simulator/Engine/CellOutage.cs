@@ -24,10 +24,6 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
 
     private int CellCount => cells.Groups.Length;
 
-    /// <summary>Assigns shards to cells round-robin, starting with the pinned shard (which never moves) in cell 0.</summary>
-    public static int GetCell(ClusterMap map, int shard, int cellCount) =>
-        (shard + map.Shards.Count - ClusterMap.PinnedShard) % cellCount;
-
     public void Start()
     {
         _outageAt = _random.Next(8, 36);

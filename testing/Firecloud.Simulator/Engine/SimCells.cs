@@ -8,7 +8,8 @@ namespace Firecloud.Simulator.Engine;
 
 internal sealed class SimCells
 {
-    private static readonly Key[] CandidateKeys = [.. Enumerable.Range('a', 26).Select(c => new Key($"{(char)c}"))];
+    // The hash slots of single letters lie in four narrow ranges, which miss some shards.
+    private static readonly Key[] CandidateKeys = [.. Enumerable.Range('a', 26).Select(c => new Key($"{(char)c}{(char)c}"))];
 
     private readonly Simulation _simulation;
     private readonly CellOptions _options;
@@ -185,7 +186,7 @@ internal sealed class SimCells
     }
 
     private ShardLocation ChooseFirstLocation(int shard) =>
-        _options.HasOutage && CellOutage.GetCell(Map, shard, _options.Votes.Length) is > 0 and var cell
+        _options.HasOutage && shard % _options.Votes.Length is > 0 and var cell
             ? new ShardLocation(cell, Configuration.FirstEpoch)
         : _options.StartsSpread && shard != ClusterMap.PinnedShard
             ? new ShardLocation(_simulation.Random.Next(_options.Votes.Length), Configuration.FirstEpoch)

@@ -12,6 +12,7 @@ using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
 using Firecloud.Storage;
 
@@ -53,21 +54,21 @@ internal sealed partial class Simulation
     /// <param name="seed">The seed that determines all random choices of the run.</param>
     /// <param name="swarm">The swarm (family of run configurations) to use, or null to select it from the seed.</param>
     /// <param name="rules">The protocol rules to use, or null for the unmodified protocol.</param>
-    /// <param name="hasCommitLog">Whether the cluster has a commit log, or null to select that from the seed.</param>
-    public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null, bool? hasCommitLog = null)
-        : this(seed, new SimRandom(seed), null, swarm ?? Swarms.ForSeed(seed), rules, hasCommitLog) { }
+    /// <param name="mode">The commit mode that transactions prefer, or null to select it from the seed.</param>
+    public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null, CommitMode? mode = null)
+        : this(seed, new SimRandom(seed), null, swarm ?? Swarms.ForSeed(seed), rules, mode) { }
 
     /// <summary>Creates a simulation run with an explicit configuration.</summary>
     public Simulation(ulong seed, SimOptions options, Rules? rules = null)
         : this(seed, new SimRandom(seed), options, Swarms.Broad, rules, null) { }
 
-    private Simulation(ulong seed, SimRandom random, SimOptions? options, Swarm swarm, Rules? rules, bool? hasCommitLog)
+    private Simulation(ulong seed, SimRandom random, SimOptions? options, Swarm swarm, Rules? rules, CommitMode? mode)
     {
         Seed = seed;
         (Random, Swarm) = (random, swarm);
         Options = options ?? swarm.ForSeed(seed);
-        if (hasCommitLog is { } hasLog)
-            Options = Options.WithCommitLog(hasLog);
+        if (mode is not null)
+            Options = Options with { PreferredMode = mode.Value };
         Rules = rules ?? Rules.Protocol;
         Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);

@@ -153,7 +153,6 @@ internal static class CommitLogMutants
     private static Mutant Create(string name, string description, Patch patch, string unitTest) =>
         PatchedMutants.Create(name, description, TransactionSwarms.InterruptedCommits, patch) with
         {
-            HasCommitLog = true,
             UnitTest = unitTest,
         };
 }

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Options;
 using Firecloud.Simulator.Schedules;
@@ -125,8 +126,8 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     public static IReadOnlyList<Mutant> All { get; } =
     [
         .. SingleCell,
-        .. TransactionMutants.All,
-        .. PatchedMutants.Transactions,
+        .. TransactionMutants.All.Select(WithReplicatedLocks),
+        .. PatchedMutants.Transactions.Select(WithReplicatedLocks),
         .. CommitLogMutants.All,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
@@ -169,11 +170,8 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// <summary>Gets the name of the test that detects this mutant if the simulator cannot.</summary>
     public string? UnitTest { get; init; }
 
-    /// <summary>
-    /// Gets a value indicating whether the runs have a commit log, or null if only some do. Opening a shard confirms its ballot,
-    /// which hides many faults that occur without a log.
-    /// </summary>
-    public bool? HasCommitLog { get; init; } = false;
+    /// <summary>Gets the commit mode that all transactions prefer, or null if the seed selects it.</summary>
+    public CommitMode? PreferredMode { get; init; }
 
     public bool IsPatched => Patches.Count > 0;
 
@@ -187,11 +185,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     public SimResult RunFocused(ulong seed) => Run(seed, PreferredSwarm);
 
     /// <summary>Gets the unmodified protocol, in which no rule is disabled.</summary>
-    public static Mutant None { get; } = new("none", () => Rules.Protocol) { HasCommitLog = null };
+    public static Mutant None { get; } = new("none", () => Rules.Protocol);
 
     /// <summary>Runs one simulation of this mutant with the given seed.</summary>
     public SimResult Run(ulong seed, Swarm? swarm = null, List<string>? log = null) =>
-        WithPatches(() => new Simulation(seed, swarm, CreateRules(), HasCommitLog) { Log = log }.Run());
+        WithPatches(() => new Simulation(seed, swarm, CreateRules(), PreferredMode) { Log = log }.Run());
 
     public SimResult RunScript(string script) => WithPatches(() => Scripts.Run(script, CreateRules()));
 
@@ -201,4 +199,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     public static Mutant GetByName(string name) =>
         All.FirstOrDefault(t => t.Name == name)
         ?? throw new ArgumentException($"Unknown mutant '{name}'. Valid names: {string.Join(", ", All.Select(t => t.Name))}.");
+
+    private static Mutant WithReplicatedLocks(Mutant mutant) => mutant with { PreferredMode = CommitMode.ReplicatedLocks };
 }

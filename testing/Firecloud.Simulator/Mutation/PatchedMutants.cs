@@ -45,7 +45,7 @@ internal static class PatchedMutants
             "BallotWithoutBootId",
             "A node uses the same ballots after a restart.",
             Swarms.StaleOwners,
-            new Patch("_localBallot.Round) + 1, context.Self, [|context.Boot|]", "1UL")
+            new Patch("Local.Round) + 1, context.Self, [|context.Boot|]", "1UL")
         ),
         Create(
             "RespondBeforeSync",

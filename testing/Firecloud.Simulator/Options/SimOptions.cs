@@ -7,6 +7,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Streaming;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Options;
 
@@ -203,6 +204,9 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that an owner crashes or is cut off shortly after it writes a commit to the log.</summary>
     public double CommitFaultRate { get; init; }
 
+    /// <inheritdoc cref="TransactionContext.PreferredMode"/>
+    public CommitMode PreferredMode { get; init; } = CommitMode.Log;
+
     /// <summary>Gets the lock timeout of a transaction's first attempt, in milliseconds.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
@@ -294,7 +298,7 @@ internal sealed record SimOptions
             AcceptDelayMs = 0,
             ReclaimAfterGets = 0,
             MaxDedupEntries = 0,
-            LogSlots = 0,
+            LogSlots = 1,
             HandOverTimeoutMs = 0,
             MaxBatches = int.MaxValue,
         };
@@ -324,13 +328,6 @@ internal sealed record SimOptions
 
     /// <summary>Returns the default options, which have no faults or expirations, with the mechanisms of the same seed.</summary>
     public SimOptions WithDefaultScenario() => new SimOptions { Seed = Seed }.WithMechanisms();
-
-    /// <summary>Returns a copy with or without a commit log. An existing log keeps its number of slots.</summary>
-    public SimOptions WithCommitLog(bool hasLog) =>
-        this with
-        {
-            Proposer = Proposer with { LogSlots = hasLog ? Draw(nameof(Proposer.LogSlots)).Pick(1, 2, 4, LogSlots.Count) : 0 },
-        };
 
     private SimRandom Draw(string option) => SimRandom.ForOption(Seed, option);
 
@@ -399,8 +396,9 @@ internal sealed record SimOptions
     private SimOptions WithMechanisms()
     {
         var maxBatches = Draw(nameof(Proposer.MaxBatches)).Pick(1, 2, int.MaxValue, int.MaxValue);
-        var options = this with
+        return this with
         {
+            PreferredMode = Draw(nameof(PreferredMode)).OneIn(4) ? CommitMode.ReplicatedLocks : CommitMode.Log,
             InjectsSuspicions = Draw(nameof(InjectsSuspicions)).OneIn(3),
             LargeValueThreshold = Draw(nameof(LargeValueThreshold)).Pick(-1, 4, 4096, 4096),
             MinRecordsForRepairPass = Draw(nameof(MinRecordsForRepairPass)).Pick(1, 64),
@@ -409,6 +407,7 @@ internal sealed record SimOptions
             Proposer = Proposer with
             {
                 MaxBatches = maxBatches,
+                LogSlots = Draw(nameof(Proposer.LogSlots)).Pick(1, 2, 4, LogSlots.Count),
                 HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2,
                 MaxDedupEntries = Draw(nameof(Proposer.MaxDedupEntries)).Pick(0, 8, PackedDedupList.MaxEntries),
                 AcceptDelayMs = Draw(nameof(Proposer.AcceptDelayMs)).Pick(0, 0, 0, 10),
@@ -417,8 +416,6 @@ internal sealed record SimOptions
                 ReclaimAfterGets = Draw(nameof(Proposer.ReclaimAfterGets)).Pick(0, 1, 2),
             },
         };
-        // Some runs have no commit log, like a cluster whose shards have moved.
-        return options.WithCommitLog(!Draw("HasNoCommitLog").OneIn(4));
     }
 
     private static int[] GenerateWeights(SimRandom random)
@@ -438,7 +435,7 @@ internal sealed record SimOptions
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
-        + $"commitFaults={CommitFaultRate} "
+        + $"commitFaults={CommitFaultRate} mode={PreferredMode} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";
 }

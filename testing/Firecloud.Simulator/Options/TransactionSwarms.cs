@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Transactions;
+
 namespace Firecloud.Simulator.Options;
 
 /// <summary>Defines the swarms (simulation profiles) that test transactions.</summary>
@@ -158,7 +160,8 @@ internal static class TransactionSwarms
                 TransactionStopRate = 0,
                 RangeReadRate = 0.2,
                 SnapshotRate = r.Pick(0, 0.1),
-                Proposer = options.WithCommitLog(true).Proposer with
+                PreferredMode = CommitMode.Log,
+                Proposer = options.Proposer with
                 {
                     MaxInFlightCalls = 10_000,
                     MaxCachedKeys = 1000,
@@ -194,7 +197,8 @@ internal static class TransactionSwarms
                 RangeReadRate = r.Pick(0, 0.3),
                 SnapshotRate = r.Pick(0, 0, 0.2),
                 Gateway = options.Gateway with { AttemptTimeoutMs = 40, BackoffMs = 5 },
-                Proposer = options.WithCommitLog(true).Proposer with { RetransmitAfterMs = 40, HandOverTimeoutMs = 20 },
+                PreferredMode = CommitMode.Log,
+                Proposer = options.Proposer with { RetransmitAfterMs = 40, HandOverTimeoutMs = 20 },
             }
         );
 
@@ -218,7 +222,7 @@ internal static class TransactionSwarms
     /// <summary>Gets the swarm in which a second cell is added while the commit log holds commits.</summary>
     public static Swarm EndOfLog { get; } = new("commit-log-end", (options, r) =>
         {
-            var focused = MoveSwarms.Transactions.Focus(options.WithCommitLog(true), r);
+            var focused = MoveSwarms.Transactions.Focus(options with { PreferredMode = CommitMode.Log }, r);
             return focused with
             {
                 Operations = 16,
