@@ -31,6 +31,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // The queueing timeout multiplier for pipelines that span cells. One failed cell can make two transactions time out first.
     private const int TimeoutsAcrossCells = 3;
 
+    // Large groups of different nodes almost always conflict, and across cells each attempt takes several rounds. After this many
+    // attempts, the pipelines are split into single commands, which mostly need no locks.
+    private const int MaxAttemptsAcrossCells = 2;
+
     private static readonly Operation SpeculativePeek = TransactionStep.CreatePeek(
         TransactionStep.AlwaysWaits,
         isSpeculative: true
@@ -142,7 +146,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private bool TryComplete(Pipeline pipeline)
     {
         var commands = pipeline.Commands;
-        if (pipeline.CompletedCount < commands.Count && pipeline is { IsDeferred: false, WriteToFence: null })
+        if (pipeline.CompletedCount < commands.Count && pipeline is { IsDeferred: false, IsSplit: false, WriteToFence: null })
         {
             var maxWaitMs = (pipeline.SpansCells ? TimeoutsAcrossCells : 1L) * timeoutMs;
             if (context.NowMs < Math.Max(pipeline.SubmittedMs, _progressMs) + maxWaitMs)
@@ -195,6 +199,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         var transaction = new Transaction(context, keys, timeoutMs * (1 + (keys.Length / KeysPerTimeout)), first.Priority)
         {
             MayLockReads = first.MayLock,
+            MaxAttempts = _batch.Exists(entry => entry.Pipeline.MaySplit) ? MaxAttemptsAcrossCells : int.MaxValue,
         };
         var phases = transaction.Run().GetEnumerator();
         var evaluations = 0;
@@ -244,7 +249,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     Workspace.AcquireGuesses(transaction);
             }
         }
-        _result = transaction.Result!.Value;
+        _result = transaction.Result;
+        if (_result is null)
+            _pipelines.ForEach(pipeline => pipeline.IsSplit = pipeline.MaySplit);
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
             yield return Phase.Publication;

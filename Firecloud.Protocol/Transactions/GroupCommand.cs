@@ -34,6 +34,11 @@ internal class GroupCommand
     /// </summary>
     public bool NeedsLock { get; set; }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether the command is one operation that its key's owner can execute directly.
+    /// </summary>
+    public bool IsDirect { get; set; }
+
     /// <summary>Gets or sets the estimated size of the values that the command reads or writes, in bytes.</summary>
     public long Bytes { get; set; }
 

@@ -17,6 +17,9 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
     // A group with up to this many keys never waits for unrelated groups.
     private const int MaxSmallKeys = 64;
 
+    // Up to this many direct operations in sequence cost less than one transaction across cells.
+    private const int MaxShortCommands = 3;
+
     private readonly List<Entry> _large = []; // The unblocked large groups, in the order of their turns.
     private readonly Dictionary<(Key Key, UInt128 Cells), Entry> _lastByKey = [];
     private readonly Dictionary<CommandGroup, Entry> _running = [];
@@ -44,6 +47,13 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
                 _keys.Add(name);
         }
         pipeline.SpansCells = UInt128.PopCount(cells) > 1;
+        if (pipeline.MaySplit && commands.Count <= MaxShortCommands && commands.All(command => command.IsDirect))
+        {
+            _keys.Clear();
+            pipeline.IsSplit = true;
+            pipeline.Complete();
+            return null;
+        }
         foreach (var key in _keys)
         {
             if (!_lastByKey.TryGetValue((key, cells), out var blocker))

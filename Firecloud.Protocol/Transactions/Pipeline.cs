@@ -28,6 +28,14 @@ internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long prio
     /// </summary>
     public UnknownWrite? WriteToFence { get; internal set; }
 
+    /// <summary>
+    /// Gets a value indicating whether the connection must run the remaining commands one after another, until one of them fails.
+    /// </summary>
+    public bool IsSplit { get; internal set; }
+
+    /// <summary>Gets a value indicating whether the pipeline leaves its group if the group's keys are contended.</summary>
+    internal bool MaySplit => SpansCells && Commands.Count > 1;
+
     /// <summary>Gets or sets the time of the submission, on the monotonic clock in milliseconds.</summary>
     internal long SubmittedMs { get; set; }
 

@@ -54,6 +54,11 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public bool NeedsSnapshot { get; set; }
 
+    /// <summary>
+    /// Gets the number of failed attempts after which <see cref="Run"/> ends without a result and without any effect.
+    /// </summary>
+    public int MaxAttempts { get; init; } = int.MaxValue;
+
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 
@@ -107,7 +112,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public IEnumerable<Phase> Run()
     {
         Result = ValidateKeyCount(keys.Length);
-        while (TryContinue())
+        while (TryContinue() && Attempts < MaxAttempts)
         {
             IsReadOnly = !Keys.Exists(key => key.MayWrite);
             Attempts++;

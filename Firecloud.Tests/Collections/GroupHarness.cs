@@ -14,9 +14,10 @@ internal sealed class GroupHarness
 
     private ulong _sequence;
 
-    public GroupHarness(int maxValueBytes, IPageCache? cache = null)
+    public GroupHarness(int maxValueBytes, IPageCache? cache = null, ClusterMap? map = null)
     {
-        var (random, limits, map) = (new Random(1), new SizeLimits(100, maxValueBytes), Make.Map(4));
+        var (random, limits) = (new Random(1), new SizeLimits(100, maxValueBytes));
+        map ??= Make.Map(4);
         Context = new(() => NowMs, () => (ulong)random.NextInt64(), () => limits, () => map) { Pages = cache };
     }
 
@@ -50,6 +51,21 @@ internal sealed class GroupHarness
         Command[] commands = [.. operations.Select(each => new Command(each))];
         var group = new CommandGroup(Context, 5000);
         group.Add(new TestPipeline(commands, MaxReadBytes) { SubmittedMs = NowMs });
+        RunGroup(group);
+        return Array.ConvertAll(commands, each => each.Result!.Value.Kind == ResultKind.Done ? each.Last : each.Result.Value);
+    }
+
+    /// <summary>Submits a pipeline of direct operations to an empty queue, and returns it when it has completed.</summary>
+    public Pipeline RunPipeline(IEnumerable<(Key Key, Operation Operation)> operations)
+    {
+        var pipeline = new TestPipeline([.. operations.Select(each => new Command([each]) { IsDirect = true })], MaxReadBytes);
+        if (new GroupQueue(Context, 5000).Add(pipeline) is { } group)
+            RunGroup(group);
+        return pipeline;
+    }
+
+    private void RunGroup(CommandGroup group)
+    {
         foreach (var phase in group.Run(Finish))
         {
             if (phase == Phase.Evaluation)
@@ -57,7 +73,6 @@ internal sealed class GroupHarness
             else
                 Send(phase);
         }
-        return Array.ConvertAll(commands, each => each.Result!.Value.Kind == ResultKind.Done ? each.Last : each.Result.Value);
     }
 
     public T Read<T>(Func<Collection, T> read)

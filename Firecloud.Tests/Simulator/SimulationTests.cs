@@ -181,7 +181,7 @@ public sealed class SimulationTests
     public void Simulation_of_Redis_connections_finds_no_violation_and_covers_every_command_group_event()
     {
         var coverage = new TransactionCoverage();
-        foreach (var swarm in GroupSwarms.All)
+        foreach (var swarm in GroupSwarms.All.Append(OutageSwarms.Outage))
         {
             var seeds =
                 swarm == GroupSwarms.AllFaults ? 200ul

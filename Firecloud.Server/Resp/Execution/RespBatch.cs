@@ -1,6 +1,7 @@
 // A batch holds the commands that a connection has received together. A lone single-key command is sent directly to its shard
 // owner. Other batches run as a pipeline in the GroupExecutor, which keeps their order. If the user is configured as unordered,
-// operations that share no key with another command in the batch are sent concurrently, before the pipeline.
+// operations that share no key with another command in the batch are sent concurrently, before the pipeline. The executor
+// can split a pipeline across cells, whose commands then run one after another.
 //
 // A write with an unknown outcome could still take effect after later commands. The next batch therefore first fences that write,
 // which ensures that it can no longer be applied.
@@ -45,14 +46,14 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     public bool IsInOutage => client.Server.IsInOutage;
 
     /// <summary>True if the batch must run before more commands are added.</summary>
-    public bool IsFull =>
-        _operationCount >= Server.Settings.MaxPipeline
-        || _expectedBytes + _queuedBytes >= Math.Min(MaxExpectedBytes, Server.Settings.MaxOutputBytes / 4);
+    public bool IsFull => _operationCount >= Server.Settings.MaxPipeline || _expectedBytes + _queuedBytes >= MaxBytes;
 
     /// <summary>Gets the total size of the values that the responses retain, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
     private ServerContext Server => client.Server;
+
+    private long MaxBytes => Math.Min(MaxExpectedBytes, Server.Settings.MaxOutputBytes / 4);
 
     private bool IsOrdered => client.Session.User is not { IsUnordered: true };
 
@@ -93,7 +94,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
         AddDirect(only);
         return _hasEdits || only.FirstRequest!.Operation is CollectionOperation
-            ? RunOnCollectionAsync(only)
+            ? RunDirectOrOnTreeAsync(only)
             : new(SubmitDirectAsync());
     }
 
@@ -239,8 +240,11 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             return;
         }
         var remaining = IsOrdered && _calls.Count > 1 ? _calls : await SendConcurrentlyAsync();
-        await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= new PlannedCommand(call)));
+        await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= CreateCommand(call)));
     }
+
+    private static PlannedCommand CreateCommand(CommandCall call) =>
+        new(call) { IsDirect = IsDirect(call) && call.FirstRequest is { NeedsTree: false } };
 
     // Sends the independent single-key commands concurrently, and returns the calls that still have to run in a transaction.
     private async ValueTask<List<CommandCall>> SendConcurrentlyAsync()
@@ -283,7 +287,42 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             _writeToFence = IsOrdered ? pipeline.WriteToFence : null;
             reservedBytes = pipeline.ReservedBytes;
             wantedBytes = pipeline.WantedBytes;
+            if (pipeline.IsSplit)
+                commands = await RunInSequenceAsync(commands);
         }
+    }
+
+    // Returns the commands after the first failure. They may need a fence, and must not each wait for a timeout of their own.
+    private async Task<List<StoreCommand>> RunInSequenceAsync(List<StoreCommand> commands)
+    {
+        for (var i = 0; i < commands.Count; i++)
+        {
+            var command = commands[i];
+            var call = command.Call;
+            // Only a group can refuse or defer a command whose response does not fit into memory.
+            if (command is { IsDirect: true, Result: null } && Bytes < MaxBytes)
+            {
+                DiscardEvaluation(command);
+                _direct.Clear();
+                AddDirect(call);
+                await RunDirectOrOnTreeAsync(call);
+            }
+            else
+            {
+                await RunInGroupsAsync([command]);
+            }
+            var result = call.Command is { } evaluated ? evaluated.Result : call.FirstRequest!.Result;
+            if (result is not { Kind: ResultKind.Done })
+                return commands[(i + 1)..];
+        }
+        return [];
+    }
+
+    private void DiscardEvaluation(StoreCommand command)
+    {
+        TryCharge(-command.Retained.ResponseBytes);
+        command.Call.FirstRequest!.Result = default;
+        command.Call.Command = null;
     }
 
     private async ValueTask<OperationResult?> ReserveAsync(long bytes) =>
@@ -292,7 +331,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             : OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
-    private async ValueTask RunOnCollectionAsync(CommandCall call)
+    private async ValueTask RunDirectOrOnTreeAsync(CommandCall call)
     {
         await SubmitDirectAsync();
         if (call.FirstRequest!.NeedsTree)

@@ -132,7 +132,8 @@ internal sealed class CellOutage(Simulation simulation, SimCells cells)
         // Skip this check if the run injects stalls and lost replies into transactions, because any operation can then fail.
         foreach (var (name, keys, result) in simulation.Options.TransactionStopRate > 0 ? [] : operations)
         {
-            if (result.Kind == ResultKind.Done)
+            // A connection cannot continue after an unknown write to the failed cell. That write is checked like any other.
+            if (result.Kind == ResultKind.Done || result.Message == SimConnection.FenceFailure.Message)
                 continue;
             var isLocked = result.Message!.Contains("is locked by", StringComparison.Ordinal);
             if (

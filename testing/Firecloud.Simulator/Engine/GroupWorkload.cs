@@ -13,6 +13,7 @@ internal enum GroupEvent
     AbortedCommands,
     DeferredCommands,
     CanceledPipelines,
+    SplitPipelines,
     SharedGroups,
     SlotCommits,
     OneKeyCommits,

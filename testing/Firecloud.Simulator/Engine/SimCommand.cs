@@ -92,11 +92,8 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         _results.Add((step.Key!.Value, IsWatch ? Operation.Get : step.Operation, result, step.ToHistory?.Invoke(result)));
     }
 
-    /// <summary>
-    /// Discards the result of <see cref="SetDirectResult"/>, because the operation had no effect and must be retried in a command
-    /// group.
-    /// </summary>
-    public void DiscardDirectResult() => _results.Clear();
+    /// <summary>Discards the results of a direct operation or an evaluation that had no effect.</summary>
+    public void DiscardResults() => _results.Clear();
 
     /// <summary>Records that the client has received a result.</summary>
     public void Return(in OperationResult result)

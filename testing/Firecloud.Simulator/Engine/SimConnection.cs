@@ -6,7 +6,8 @@ namespace Firecloud.Simulator.Engine;
 
 /// <summary>
 /// A Redis connection to one incarnation of a node. Like the server's RespBatch, it runs one batch of commands at a time, sends a
-/// single operation directly, and fences a write with an unknown outcome before its next command.
+/// single operation directly, runs a split pipeline in sequence, and fences a write with an unknown outcome before its next
+/// command.
 /// </summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="host">The object that runs the node's command groups.</param>
@@ -14,6 +15,9 @@ namespace Firecloud.Simulator.Engine;
 /// <param name="mayWrite">True if the user has write rights.</param>
 internal sealed class SimConnection(Simulation simulation, SimGroupHost host, int id, bool mayWrite)
 {
+    /// <summary>The result of the commands that follow a write that could not be fenced.</summary>
+    public static readonly OperationResult FenceFailure = OperationResult.Refused(RefusalCode.NoQuorum, "The fence failed.");
+
     private readonly Queue<Action> _waiting = [];
     private bool _isBusy;
     private bool _isClosed;
@@ -48,10 +52,11 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             var commands = create();
             commands.ForEach(command => command.OnCalled(id));
             Workload.Commands.AddRange(commands);
-            var isDirect =
-                commands is [{ Steps.Count: 1, Watch: null, AbortsAfter: 0, HasMessage: false } only]
-                && !CollectionOperation.NeedsGroup(only.Steps[0].Operation);
-            Run(commands, isDirect, () =>
+            // The server also runs some single operations in groups, such as reads of large values. Most connections do so for
+            // all pipelined commands, because the simulated pipelines are short and would otherwise rarely commit across cells.
+            var maySendDirectly = commands.Count == 1 || id % 3 == 0;
+            commands.ForEach(command => command.IsDirect = maySendDirectly && IsOneOperation(command));
+            Run(commands, isDirect: commands is [{ IsDirect: true }], () =>
             {
                 finished(commands);
                 StartNext();
@@ -60,6 +65,10 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         if (!_isBusy)
             StartNext();
     }
+
+    private static bool IsOneOperation(SimCommand command) =>
+        command is { Steps: [var step], Watch: null, AbortsAfter: 0, HasMessage: false }
+        && !CollectionOperation.NeedsGroup(step.Operation);
 
     private void StartNext()
     {
@@ -80,6 +89,18 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             Submit(commands, finished);
     }
 
+    private void RunInSequence(List<SimCommand> commands, Action finished)
+    {
+        var first = commands[0];
+        Run([first], isDirect: first is { IsDirect: true, Result: null }, () =>
+        {
+            if (commands.Count > 1 && first.Result is { Kind: ResultKind.Done })
+                RunInSequence(commands[1..], finished);
+            else
+                Run(commands[1..], isDirect: false, finished);
+        });
+    }
+
     private void Fence(UnknownWrite write, List<SimCommand> commands, bool isDirect, Action finished)
     {
         var fence = Phase.CreateFence(write, host.TimeoutMs);
@@ -90,7 +111,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             if (fence.IsDone)
                 WriteToFence = null;
             else
-                commands.ForEach(command => command.Return(OperationResult.Refused(RefusalCode.NoQuorum, "The fence failed.")));
+                commands.ForEach(command => command.Return(FenceFailure));
             Run(fence.IsDone ? commands : [], isDirect, finished);
         });
     }
@@ -106,7 +127,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             if (result.Outcome == Outcome.NeedsTree || (read is not null && ValueKinds.IsTree(result.ValueKind)))
             {
                 simulation.Transactions!.Trees!.Count(TreeEvent.EditsThatNeedTrees, read is null ? 1 : 0);
-                command.DiscardDirectResult();
+                command.DiscardResults();
                 Submit([command], finished);
                 return;
             }
@@ -142,6 +163,13 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             {
                 deferred.NeedsReservation = false;
                 Workload.Count(GroupEvent.DeferredCommands);
+            }
+            if (completed.IsSplit)
+            {
+                Workload.Count(GroupEvent.SplitPipelines);
+                rest.ForEach(command => command.DiscardResults());
+                RunInSequence(rest, finished);
+                return;
             }
             Run(rest, isDirect: false, finished);
         }
