@@ -189,7 +189,12 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         if (context.MultiCellMap is not { } map || Keys.Count == 0)
             return true;
         var cell = map.Locate(Keys[0].Key).Cell;
-        return Keys.TrueForAll(key => map.IsSettledIn(cell, key.Key));
+        foreach (var key in Keys)
+        {
+            if (!map.IsSettledIn(cell, key.Key))
+                return false;
+        }
+        return true;
     }
 
     private void Become(State next)
@@ -263,7 +268,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         {
             if (part.Slot is { Version.IsNone: false } || !part.Keys.Exists(key => key.NeedsLock))
                 continue;
-            part.Slot = context.TakeSlot(part.GetSlotKeys(context.MultiCellMap), isForLog: MaySpeculate);
+            var isForLog = MaySpeculate;
+            part.Slot = context.TakeSlot(part.GetSlotKeys(isForLog ? null : context.MultiCellMap), isForLog);
             part.ReusesSlot = !part.Slot.Version.IsNone;
             if (part.ReusesSlot)
                 continue;

@@ -65,7 +65,7 @@ internal sealed class TransactionContext(
     public int Shards => getMap()!.Shards.Count;
 
     /// <summary>Gets the cluster map if it has several cells, and null otherwise.</summary>
-    public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
+    public ClusterMap? MultiCellMap => getMap() is { HasSeveralLiveCells: true } map ? map : null;
 
     /// <summary>Gets the recent duration of a write that waits for no lock, in milliseconds.</summary>
     public int WriteMs => _writeMs;

@@ -36,7 +36,7 @@ internal sealed class TransactionPart(int id)
     public UnknownWrite? UnknownCommit { get; set; }
 
     /// <summary>Returns the keys whose shards are the best locations for this part's commit slot.</summary>
-    /// <param name="map">The cluster map if it has several cells, or null.</param>
+    /// <param name="map">The cluster map, or null if all keys are known to be in one cell.</param>
     public Key[] GetSlotKeys(ClusterMap? map)
     {
         if (map is null)

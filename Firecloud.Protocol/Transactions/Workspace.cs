@@ -329,8 +329,12 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             return _lastKeylessPart;
         }
         int? shared = null;
+        var best = (IsReadOnly: true, Cell: int.MaxValue);
         foreach (var use in command.Keys)
         {
+            var rank = (!use.MayWrite, map.Locate(use.Key).Cell);
+            if (rank.CompareTo(best) < 0)
+                best = rank;
             if (!_entries.TryGetValue(use.Key, out var entry))
                 continue;
             shared ??= entry.Part;
@@ -338,8 +342,13 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
                 return null;
         }
         if (shared is null)
-            return command.Keys.Min(use => (!use.MayWrite, map.Locate(use.Key).Cell)).Cell;
-        return command.Keys.Exists(use => map.Locate(use.Key).Cell == shared) ? shared : null;
+            return best.Cell;
+        foreach (var use in command.Keys)
+        {
+            if (map.Locate(use.Key).Cell == shared)
+                return shared;
+        }
+        return null;
     }
 
     private Phase? TryApply(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)

@@ -95,6 +95,18 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     /// <summary>Gets the cells that have not been removed.</summary>
     public IEnumerable<Cell> LiveCells => Cells.Where(cell => cell.State != CellState.Removed);
 
+    /// <summary>Gets a value indicating whether <see cref="LiveCells"/> has more than one cell, without allocating.</summary>
+    public bool HasSeveralLiveCells
+    {
+        get
+        {
+            var count = 0;
+            for (var i = 0; i < Cells.Count && count < 2; i++)
+                count += Cells[i].State == CellState.Removed ? 0 : 1;
+            return count > 1;
+        }
+    }
+
     /// <summary>
     /// The shard in which every cell stores its own configuration and commit log. Its other keys always remain in cell 0.
     /// </summary>
