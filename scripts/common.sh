@@ -8,13 +8,15 @@ read -r -a servers <<< "${FIRECLOUD_SERVERS//,/ }"
 read -r -a votes <<< "${FIRECLOUD_VOTES//,/ }"
 read -r -a resp_ports <<< "${FIRECLOUD_RESP_PORTS//,/ }"
 read -r -a sentinel_ports <<< "${FIRECLOUD_SENTINEL_PORTS//,/ }"
+read -r -a cluster_ports <<< "${FIRECLOUD_CLUSTER_PORTS//,/ }"
 read -r -a http_ports <<< "${FIRECLOUD_HTTP_PORTS//,/ }"
-# The servers that "launch.sh grow" has added follow the initial servers. Each line of the file has an address and two TCP ports.
+# The servers that "launch.sh grow" has added follow the initial servers. Each line of the file has an address and its TCP ports.
 initial_servers=("${servers[@]}")
 added_servers_file="$FIRECLOUD_STATE/added-servers"
 register_server() {
     resp_ports[${#servers[@]}]="$2"
     http_ports[${#servers[@]}]="$3"
+    cluster_ports[${#servers[@]}]="${4:-none}"
     servers+=("$1")
 }
 if [[ -f "$added_servers_file" ]]; then
@@ -148,7 +150,7 @@ run_remote() {
     shift
     printf -v command '%q ' env FIRECLOUD_HERE="$index" FIRECLOUD_SERVERS="${servers[*]}" FIRECLOUD_VOTES="${votes[*]}" \
         FIRECLOUD_RESP_PORTS="${resp_ports[*]}" FIRECLOUD_SENTINEL_PORTS="${sentinel_ports[*]}" \
-        FIRECLOUD_HTTP_PORTS="${http_ports[*]}" "$@"
+        FIRECLOUD_CLUSTER_PORTS="${cluster_ports[*]}" FIRECLOUD_HTTP_PORTS="${http_ports[*]}" "$@"
     ssh -n -o BatchMode=yes "${servers[$index]%:*}" "cd $(printf %q "$FIRECLOUD_REMOTE_FOLDER") && $command"
 }
 

@@ -13,6 +13,10 @@ FIRECLOUD_VOTES="${FIRECLOUD_VOTES:-}"
 if [[ -z "${FIRECLOUD_RESP_PORTS:-}" ]]; then FIRECLOUD_SENTINEL_PORTS="${FIRECLOUD_SENTINEL_PORTS:-7479 7480 7481 7482}"; fi
 FIRECLOUD_SENTINEL_PORTS="${FIRECLOUD_SENTINEL_PORTS:-none}"
 
+# The TCP port on which each server accepts Redis Cluster clients, or "none". The default ports apply in the same case.
+if [[ -z "${FIRECLOUD_RESP_PORTS:-}" ]]; then FIRECLOUD_CLUSTER_PORTS="${FIRECLOUD_CLUSTER_PORTS:-7579 7580 7581 7582}"; fi
+FIRECLOUD_CLUSTER_PORTS="${FIRECLOUD_CLUSTER_PORTS:-none}"
+
 # The TCP port of the Redis protocol for each server, in the same order. A server without a port does not serve the protocol.
 # Use "none" to disable the protocol on all servers.
 FIRECLOUD_RESP_PORTS="${FIRECLOUD_RESP_PORTS:-7379 7380 7381 7382}"

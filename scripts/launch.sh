@@ -36,6 +36,9 @@ write_config() {
         if [[ "${resp_ports[$1]:-none}" != none && "${sentinel_ports[$1]:-none}" != none ]]; then
             print_line "  resp.sentinel.listen = \"${servers[$1]%:*}:${sentinel_ports[$1]}\""
         fi
+        if [[ "${resp_ports[$1]:-none}" != none && "${cluster_ports[$1]:-none}" != none ]]; then
+            print_line "  resp.cluster.listen = \"${servers[$1]%:*}:${cluster_ports[$1]}\""
+        fi
         if [[ "${http_ports[$1]:-none}" != none ]]; then print_line "  http.listen = \"${servers[$1]%:*}:${http_ports[$1]}\""; fi
         print_line "}"
     } > "$(config_file "$1")"
@@ -185,6 +188,7 @@ grow() {
     for ((i = ${#initial_servers[@]}; ${#spares[@]} < 4; i++)); do
         if ((i == ${#servers[@]})); then
             server=("${servers[0]%:*}:$(next_port "${servers[@]##*:}")" "$(next_port "${resp_ports[@]}")" "$(next_port "${http_ports[@]}")")
+            server+=("$(next_port "${cluster_ports[@]}")")
             print_line "${server[*]}" >> "$added_servers_file"
             register_server "${server[@]}"
             start "$i"

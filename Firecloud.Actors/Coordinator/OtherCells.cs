@@ -29,7 +29,10 @@ internal sealed class OtherCells
         _self = self;
         _codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
         _nodes = new RemoteActors(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Clients}");
-        Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
+        Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port))
+        {
+            TracksPrimaries = node.Settings.Resp.ClusterListen is not null,
+        };
         Links.Changed = () => node.OtherCells = Links.CreateView();
     }
 

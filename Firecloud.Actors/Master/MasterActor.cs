@@ -157,8 +157,13 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var rights = _authorizer.GetRights(_node, Sender, frame);
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
-        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);
-        Sender.Tell(_node.Encode(configuration with { ClusterId = _node.ClusterId, Rights = rights }), Self);
+        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady)
+        {
+            ClusterId = _node.ClusterId,
+            Rights = rights,
+            RedisClusterAddresses = _node.Service.ClusterAddresses,
+        };
+        Sender.Tell(_node.Encode(configuration), Self);
     }
 
     // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.

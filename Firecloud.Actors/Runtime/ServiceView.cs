@@ -50,6 +50,9 @@ internal sealed class ServiceView
     /// <summary>Gets the Redis addresses of the reachable members, except for <see cref="TargetAddress"/>.</summary>
     public IReadOnlyList<string> ReplicaAddresses { get; private init; } = [];
 
+    /// <summary>Gets the Redis Cluster addresses of the reachable members, starting with the one for new connections.</summary>
+    public IReadOnlyList<string> ClusterAddresses { get; private init; } = [];
+
     /// <summary>Gets the known Sentinel addresses of the other members.</summary>
     public IReadOnlyList<string> OtherSentinels { get; private init; } = [];
 
@@ -102,6 +105,7 @@ internal sealed class ServiceView
         var preferred = candidates.IsEmpty ? self : configuration.GetPreferredOwner(candidates);
         var primary = SelectPrimary(configuration, [.. listening.Where(member => listeners[member].IsPrimary)]);
         var target = primary is { } current && !view.Suspected.Contains(current) ? current : preferred;
+        var clusterAddresses = listening.Without(target).Prepend(target).Select(member => listeners[member].Cluster);
         var sentinels = votes.AllMembers.Without(self).Select(member => listeners[member].Sentinel);
         return new ServiceView
         {
@@ -115,6 +119,7 @@ internal sealed class ServiceView
             IsTarget = target == self,
             TargetAddress = listeners[target].Server is { Length: > 0 } server ? server : null,
             ReplicaAddresses = [.. (listening - view.Suspected).Without(target).Select(member => listeners[member].Server)],
+            ClusterAddresses = [.. clusterAddresses.Where(address => address.Length > 0)],
             OtherSentinels = [.. sentinels.Where(address => address.Length > 0)],
         };
     }

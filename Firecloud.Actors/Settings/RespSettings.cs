@@ -12,9 +12,9 @@ internal sealed class RespSettings
     {
         Listen = ListenAddress.Read(reader, "resp.listen");
         AdvertisedAddress = ReadAdvertisedAddress(reader, "resp.advertise");
-        SentinelListen = ListenAddress.Read(reader, "resp.sentinel.listen");
-        if (SentinelListen is not null && Listen is null)
-            throw reader.InvalidSetting("resp.sentinel.listen", SentinelListen.Text, "requires firecloud.resp.listen.");
+        ClusterListen = ReadAdditionalListener(reader, "resp.cluster.listen");
+        AdvertisedClusterAddress = ReadAdvertisedAddress(reader, "resp.cluster.advertise");
+        SentinelListen = ReadAdditionalListener(reader, "resp.sentinel.listen");
         AdvertisedSentinelAddress = ReadAdvertisedAddress(reader, "resp.sentinel.advertise");
         SentinelServiceName = reader.ReadString("resp.sentinel.service-name");
         if (SentinelServiceName.Length == 0 || SentinelServiceName.Any(char.IsWhiteSpace))
@@ -45,6 +45,12 @@ internal sealed class RespSettings
 
     /// <summary>Gets the address that Sentinel reports for the RESP listener, or null to derive it.</summary>
     public string? AdvertisedAddress { get; }
+
+    /// <summary>Gets the address of the Redis Cluster listener, or null if the listener is disabled.</summary>
+    public ListenAddress? ClusterListen { get; }
+
+    /// <summary>Gets the address that the nodes report for the Redis Cluster listener, or null to derive it.</summary>
+    public string? AdvertisedClusterAddress { get; }
 
     /// <summary>Gets the address of the Sentinel listener, or null if the listener is disabled.</summary>
     public ListenAddress? SentinelListen { get; }
@@ -103,6 +109,14 @@ internal sealed class RespSettings
 
     /// <summary>Gets a value indicating whether the FLUSHALL command is allowed.</summary>
     public bool AllowsFlush { get; }
+
+    private ListenAddress? ReadAdditionalListener(ConfigReader reader, string key)
+    {
+        var address = ListenAddress.Read(reader, key);
+        if (address is not null && Listen is null)
+            throw reader.InvalidSetting(key, address.Text, "requires firecloud.resp.listen.");
+        return address;
+    }
 
     private static string? ReadAdvertisedAddress(ConfigReader reader, string key)
     {

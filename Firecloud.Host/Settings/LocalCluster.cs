@@ -26,6 +26,9 @@ internal sealed class LocalCluster(int portOffset = 0)
     /// <summary>Gets the address of each node's Sentinel listener.</summary>
     public string[] SentinelAddresses => field ??= GetListeners("firecloud.resp.sentinel.listen");
 
+    /// <summary>Gets the address of each node's Redis Cluster listener.</summary>
+    public string[] RedisClusterAddresses => field ??= GetListeners("firecloud.resp.cluster.listen");
+
     /// <summary>Gets the address of each node's HTTP listener.</summary>
     public string[] HttpAddresses => field ??= GetListeners("firecloud.http.listen");
 
@@ -37,6 +40,7 @@ internal sealed class LocalCluster(int portOffset = 0)
             firecloud.members = {Hocon.List(Members)}
             firecloud.resp.listen = "{RespAddresses[node]}"
             firecloud.resp.sentinel.listen = "{SentinelAddresses[node]}"
+            firecloud.resp.cluster.listen = "{RedisClusterAddresses[node]}"
             firecloud.http.listen = "{HttpAddresses[node]}"
             """
         );
@@ -51,6 +55,7 @@ internal sealed class LocalCluster(int portOffset = 0)
             .Concat(
                 RespAddresses
                     .Concat(SentinelAddresses)
+                    .Concat(RedisClusterAddresses)
                     .Concat(HttpAddresses)
                     .Where(a => !CanBind(a, SocketType.Stream))
                     .Select(a => $"TCP {a}")

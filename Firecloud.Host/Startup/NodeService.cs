@@ -126,6 +126,8 @@ internal sealed class NodeService(
             var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
             _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
         }
+        if (resp?.ClusterAddress is { } clusterAddress)
+            _log.LogInformation(334, "Listening for Redis Cluster clients on {Address}.", clusterAddress);
         if (resp?.SentinelAddress is { } sentinel)
             _log.LogInformation(332, "Listening for Redis Sentinel clients on {Address}.", sentinel);
         if (http is not null)

@@ -34,6 +34,9 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
     /// </summary>
     public MemberSet Verified { get; set; }
 
+    /// <summary>Gets or sets the Redis Cluster addresses that a member has reported last, starting with the primary's.</summary>
+    public IReadOnlyList<string> RedisClusterAddresses { get; set; } = [];
+
     public MemberSet Reachable => View.Reachable & Verified;
 
     public MemberSet Serving => Reachable & _voting;

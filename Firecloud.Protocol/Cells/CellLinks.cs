@@ -19,6 +19,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 {
     private const int HeartbeatIntervalMs = 250;
     private const int RoundsPerRefresh = 8;
+    private const int RoundsPerPrimaryCheck = 2;
 
     private readonly List<CellLink> _links = [];
     private readonly Dictionary<(string Host, int Port), (CellLink Link, int Member)> _byAddress = [];
@@ -37,6 +38,9 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     /// <summary>Gets or sets a callback that runs when the cluster map or the set of reachable members has changed.</summary>
     public Action? Changed { get; set; }
+
+    /// <summary>Gets a value indicating whether each cell is polled for its primary, which Redis Cluster clients need.</summary>
+    public bool TracksPrimaries { get; init; }
 
     /// <inheritdoc cref="CellRouter.Placement"/>
     public Placement Placement => gateway.Router.Placement;
@@ -79,6 +83,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         return new CellView(placement, others.ToDictionary(link => link.Cell, link => link.GetResponsive()))
         {
             Faults = others.ToDictionary(link => link.Cell, link => link.Fault),
+            RedisClusterAddresses = others.ToDictionary(link => link.Cell, link => link.RedisClusterAddresses),
             HasMapOfOtherCell = _hasMapOfOtherCell,
         };
     }
@@ -140,6 +145,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             case ConfigurationReply reply:
                 var (isVerified, fault) = CellComparison.Compare(Placement.Map, link.Cell, reply.Placement);
                 OnHeartbeatResponse(link, member, reply, isVerified, fault);
+                if (isVerified && TracksPrimaries)
+                    UpdateRedisAddresses(link, reply.RedisClusterAddresses);
                 break;
             case ReplyBatch batch when batch.From == member && isTrusted:
                 foreach (var reply in batch.Replies)
@@ -204,6 +211,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         }
         foreach (var link in _links)
         {
+            if (TracksPrimaries && _rounds % RoundsPerPrimaryCheck == 0 && link.Responsive is { IsEmpty: false } members)
+                SendHeartbeat(link, members.ElementAt(_rounds / RoundsPerPrimaryCheck % members.Count));
             link.View.OnTick(nowMs, HeartbeatIntervalMs, gateway.TimeoutMultiplier);
             foreach (var member in link.View.TakeUnresponsive(nowMs))
                 Unresponsive.Enqueue(link.Members[member]);
@@ -281,6 +290,15 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         Changed?.Invoke();
     }
 
+    // A member without a quorum reports no addresses.
+    private void UpdateRedisAddresses(CellLink link, IReadOnlyList<string> addresses)
+    {
+        if (addresses.Count == 0 || addresses.SequenceEqual(link.RedisClusterAddresses))
+            return;
+        link.RedisClusterAddresses = addresses;
+        Changed?.Invoke();
+    }
+
     private void Merge(ClusterMap map)
     {
         var merged = Placement.Map.Merge(map);
@@ -328,7 +346,10 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     // Creates the link to a cell's current members. Members that are unchanged from the previous link keep their reachability.
     private CellLink CreateLink(Configuration configuration, CellRoute route, CellLink? previous)
     {
-        var link = new CellLink(configuration, route, previous?.WarmingUp ?? new WarmingUpMembers());
+        var link = new CellLink(configuration, route, previous?.WarmingUp ?? new WarmingUpMembers())
+        {
+            RedisClusterAddresses = previous?.RedisClusterAddresses ?? [],
+        };
         foreach (var member in configuration.Votes.AllMembers)
         {
             // The transport raises no event for a session that is already up, so query the current state.

@@ -80,6 +80,9 @@ internal sealed record ConfigurationReply(int From, Configuration Configuration,
     /// <summary>Gets the rights of the client that sent the request.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
+    /// <summary>Gets the Redis Cluster addresses of the responder's cell, starting with that of the primary.</summary>
+    public IReadOnlyList<string> RedisClusterAddresses { get; init; } = [];
+
     /// <inheritdoc cref="Configuration.StoredPlacement"/>
     public Placement? Placement => Configuration.StoredPlacement;
 }

@@ -102,6 +102,9 @@ internal sealed record RedisListeners(string Server, string Sentinel)
 {
     public static readonly RedisListeners None = new("", "");
 
+    /// <summary>Gets the address of the Redis Cluster listener.</summary>
+    public string Cluster { get; init; } = "";
+
     /// <summary>Gets a value indicating whether the member has claimed the role of the primary, which Sentinel names.</summary>
     public bool IsPrimary { get; init; }
 }

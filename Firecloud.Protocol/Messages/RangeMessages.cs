@@ -33,7 +33,7 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     public bool ReadsReservedKeys { get; init; }
 
     /// <summary>
-    /// Gets the shards that a partial backup skips, so that their cells need not respond. A client needs admin rights for this.
+    /// Gets the shards that the read skips, so that their cells need not respond. A client needs admin rights for this.
     /// </summary>
     public ShardSet MissingShards { get; init; }
 

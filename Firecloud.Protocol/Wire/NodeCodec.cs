@@ -12,6 +12,7 @@ internal static class NodeCodec
     private const byte IsReadOnly = 2;
     private const byte HasPrefixes = 4;
     private const byte HasPlacement = 8;
+    private const byte HasRedisAddresses = 16;
 
     // The flag bits of membership commands, heartbeat responses and admin replies. Each message type has its own flags byte.
     private const byte IsDryRun = 1;
@@ -88,6 +89,7 @@ internal static class NodeCodec
         writer.WriteInt32(response.Delays.RoundTripMs);
         writer.WriteString(response.RedisListeners.Server);
         writer.WriteString(response.RedisListeners.Sentinel);
+        writer.WriteString(response.RedisListeners.Cluster);
     }
 
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
@@ -124,6 +126,7 @@ internal static class NodeCodec
             Delays = new MemberDelays(reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32()),
             RedisListeners = new RedisListeners(reader.ReadString(), reader.ReadString())
             {
+                Cluster = reader.ReadString(),
                 IsPrimary = (flags & IsPrimary) != 0,
             },
         };
@@ -139,7 +142,9 @@ internal static class NodeCodec
         writer.WriteInt32(reply.Limits.MaxValueBytes);
         var (isReadOnly, prefixes) = reply.Rights;
         var rights = (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0);
-        writer.WriteByte((byte)(rights | (reply.Ready ? IsReady : 0) | (reply.Placement is null ? 0 : HasPlacement)));
+        var addresses = reply.RedisClusterAddresses;
+        var parts = (reply.Placement is null ? 0 : HasPlacement) | (addresses.Count > 0 ? HasRedisAddresses : 0);
+        writer.WriteByte((byte)(rights | (reply.Ready ? IsReady : 0) | parts));
         if (prefixes.Count > 0)
             writer.WriteInt32(prefixes.Count);
         foreach (var prefix in prefixes)
@@ -147,6 +152,10 @@ internal static class NodeCodec
         ConfigurationCodec.WriteMembers(writer, reply.Configuration);
         if (reply.Placement is { } placement)
             CellCodec.Write(writer, placement);
+        if (addresses.Count > 0)
+            writer.WriteInt32(addresses.Count);
+        foreach (var address in addresses)
+            writer.WriteString(address);
     }
 
     public static ConfigurationReply ReadConfiguration(ref ByteReader reader)
@@ -157,17 +166,21 @@ internal static class NodeCodec
         var shards = reader.ReadInt32();
         var maxKey = reader.ReadInt32();
         var maxValue = reader.ReadInt32();
-        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement);
+        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement | HasRedisAddresses);
         var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
         for (var i = 0; i < prefixes.Length; i++)
             prefixes[i] = reader.ReadBytes();
         var configuration = ConfigurationCodec.ReadMembers(ref reader, shards, epoch);
         if ((flags & HasPlacement) != 0)
             configuration = configuration.WithPlacement(CellCodec.ReadPlacement(ref reader, shards));
+        var addresses = new string[(flags & HasRedisAddresses) != 0 ? reader.ReadCount(1) : 0];
+        for (var i = 0; i < addresses.Length; i++)
+            addresses[i] = reader.ReadString();
         return new ConfigurationReply(from, configuration, new SizeLimits(maxKey, maxValue), (flags & IsReady) != 0)
         {
             ClusterId = clusterId,
             Rights = new ClientRights((flags & IsReadOnly) != 0, prefixes),
+            RedisClusterAddresses = addresses,
         };
     }
 

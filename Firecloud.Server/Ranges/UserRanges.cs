@@ -45,6 +45,12 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
 
     public CancellationToken CancellationToken => cancellationToken;
 
+    /// <summary>Gets the shards whose keys are skipped. They must be all the shards of some cells.</summary>
+    public ShardSet OmittedShards { get; init; }
+
+    private bool OmitsAllShards =>
+        !OmittedShards.IsEmpty && Enumerable.Range(0, node.Configuration.Shards).All(OmittedShards.Contains);
+
     /// <summary>Reads a range as a sequence of at least one page. A page can be empty although keys remain.</summary>
     /// <remarks>The limit also bounds the number of pages, so the sequence can end before the limit is reached.</remarks>
     /// <param name="interval">The keys to read.</param>
@@ -89,6 +95,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     {
         var entries = new List<RangeEntry>();
         var shards = node.Configuration.Shards;
+        first = SkipShards(first, end, areOmitted: true);
+        if (first == end)
+            return (entries, end);
+        end = OmittedShards.IsEmpty ? end : SkipShards(first, end, areOmitted: false);
         var responses = GetMaxResponses(count) + ExtraLeafResponses;
         for (var remaining = LeafOrder.GetInterval(first, end); remaining is not null; responses--)
         {
@@ -134,9 +144,11 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
     public async Task<RangeStatistics> CountAllAsync(int timeoutMs, bool waitsForReplicas)
     {
+        if (OmitsAllShards)
+            return new RangeStatistics(0, 0, 0, 0, IsCurrent: true);
         for (var delayMs = 1; ; delayMs *= 2)
         {
-            var request = RangeRequest.ForStatistics(timeoutMs);
+            var request = RangeRequest.ForStatistics(timeoutMs) with { MissingShards = OmittedShards };
             var page = await node.ReadRangeAsync(request, AccessPolicy.Member, cancellationToken, Flow);
             var statistics = ThrowIfRefused(page).Statistics!;
             if (statistics.IsCurrent || statistics.HasDuplicates || !waitsForReplicas || delayMs > MaxCountDelayMs)
@@ -168,6 +180,14 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     // the operation is proportional to its limit even if the range holds only tombstones.
     private static long GetMaxResponses(long limit) => MinResponses + limit / KeysPerResponse;
 
+    // Returns the hash bucket that follows a run of omitted or of included shards, but at most the end.
+    private long SkipShards(long leaf, long end, bool areOmitted)
+    {
+        while (leaf < end && OmittedShards.Contains(LeafOrder.GetShard(leaf)) == areOmitted)
+            leaf = LeafOrder.CountLeaves(LeafOrder.GetShard(leaf) + 1);
+        return Math.Min(leaf, end);
+    }
+
     // Yields the responses of a range read. A refusal ends the sequence, because it has no remaining interval.
     private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(
         KeyInterval interval,
@@ -190,10 +210,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
     {
         cancellationToken.ThrowIfCancellationRequested();
+        if (OmitsAllShards)
+            return Task.FromResult(new RangeResponse([], null));
         var request = new RangeRequest(interval, (int)Math.Min(limit, int.MaxValue), node.Settings.RequestTimeoutMs)
         {
             IsReverse = isReverse,
             WithValues = withValues,
+            MissingShards = OmittedShards,
         };
         return node.ReadRangeAsync(request, user, cancellationToken, Flow);
     }

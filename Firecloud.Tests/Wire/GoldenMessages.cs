@@ -212,7 +212,7 @@ internal static class GoldenMessages
             new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
             "011F 0000000000000000 01 0102030405060708 "
                 + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 "
-                + "00 00 00 00 00 01 00 00 00 00 00"
+                + "00 00 00 00 00 01 00 00 00 00 00 00"
         ),
         (
             "heartbeat",
@@ -238,10 +238,10 @@ internal static class GoldenMessages
                 WallMs = 4,
                 Problem = HealthProblem.SlowDisk,
                 Delays = new MemberDelays(5, 6, 7),
-                RedisListeners = new RedisListeners("a:1", "a:2"),
+                RedisListeners = new RedisListeners("a:1", "a:2") { Cluster = "a:3" },
             },
             "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 "
-                + "0E 00 02 04 AC02 02 09 06 08 04 05 06 07 03613A31 03613A32"
+                + "0E 00 02 04 AC02 02 09 06 08 04 05 06 07 03613A31 03613A32 03613A33"
         ),
         ("cleanup request", new CleanupRequest(), "0135 0000000000000000"),
         ("status request", new StatusRequest(), "0108 0000000000000000"),
@@ -268,8 +268,9 @@ internal static class GoldenMessages
             new ConfigurationReply(1, Configuration.Create([new("a", 1), new("b", 2)], [2, 1], 256, 1), new(1024, 1 << 20), true)
             {
                 ClusterId = 7,
+                RedisClusterAddresses = ["a:3"],
             },
-            "010B 0000000000000000 01 07 01 8002 8008 808040 01 02 0161010102 0162020101"
+            "010B 0000000000000000 01 07 01 8002 8008 808040 11 02 0161010102 0162020101 01 03613A33"
         ),
         (
             "replica request: purge, repair",

@@ -15,6 +15,10 @@ internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IR
     /// </summary>
     public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
 
+    /// <summary>Gets the Redis Cluster addresses of every other cell, keyed by cell number. The primary's comes first.</summary>
+    public IReadOnlyDictionary<int, IReadOnlyList<string>> RedisClusterAddresses { get; init; } =
+        ReadOnlyDictionary<int, IReadOnlyList<string>>.Empty;
+
     /// <summary>Gets a value indicating whether the map includes the maps of a quorum of another cell.</summary>
     public bool HasMapOfOtherCell { get; init; }
 }

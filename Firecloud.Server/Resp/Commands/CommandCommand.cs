@@ -121,9 +121,10 @@ internal static class CommandCommand
             writer.Set(flags.Count);
             foreach (var flag in flags)
                 writer.Simple(flag);
-            writer.Integer(spec.Keys.First);
-            writer.Integer(spec.Keys.Last);
-            writer.Integer(spec.Keys.Step);
+            var keys = spec.ShardChannels ?? spec.Keys;
+            writer.Integer(keys.First);
+            writer.Integer(keys.Last);
+            writer.Integer(keys.Step);
             writer.Set(1);
             writer.Simple("@" + (spec.Group == "generic" ? "keyspace" : spec.Group.Replace("-", "", StringComparison.Ordinal)));
             for (var i = 0; i < 3; i++)

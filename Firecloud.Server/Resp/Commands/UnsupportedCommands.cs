@@ -12,11 +12,7 @@ internal static class UnsupportedCommands
     public static IReadOnlyList<(string Family, string Alternative, string[] Names)> Families { get; } =
     [
         ("Functions", "Firecloud does not store function libraries. Use EVAL or EVALSHA.", ["FCALL", "FCALL_RO", "FUNCTION"]),
-        (
-            "Sharded channels and monitoring",
-            "Every message reaches all nodes, so use PUBLISH and SUBSCRIBE. The audit log (firecloud.security.audit) records writes.",
-            ["SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
-        ),
+        ("Monitoring", "The audit log (firecloud.security.audit) records writes.", ["MONITOR"]),
         (
             "Hash field expiration",
             "Individual fields cannot expire. Set an expiration on the entire key with EXPIRE, or store the field as a separate key.",
@@ -99,11 +95,16 @@ internal static class UnsupportedCommands
                 "MIGRATE",
             ]
         ),
+        (
+            "Redis Cluster",
+            "Connect to the Redis Cluster listener instead (firecloud.resp.cluster.listen).",
+            ["CLUSTER", "READONLY", "READWRITE", "ASKING"]
+        ),
         ("Sentinel", "Connect to the Sentinel listener instead (firecloud.resp.sentinel.listen).", ["SENTINEL"]),
         (
             "Other administration",
             "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/status.md.",
-            ["ACL", "CLUSTER", "READONLY", "READWRITE", "ASKING", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
+            ["ACL", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
         ),
     ];
 

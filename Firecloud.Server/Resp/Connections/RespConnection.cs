@@ -352,6 +352,8 @@ internal sealed class RespConnection : IClientContext
 
     private async Task ExecuteAsync()
     {
+        var redirects = Session.Redirects;
+        redirects?.BeginBatch(Server.Topology!, Session.LastActivityMs);
         foreach (var (arguments, rejection) in _reader.Commands)
         {
             if (_closing)
@@ -365,13 +367,19 @@ internal sealed class RespConnection : IClientContext
             Session.Role.OnCommand(call);
             var cost = call.GetStepCost();
             await LeaveEventLoop(cost);
+            string? redirect = null;
             using (await Account.BeginStepAsync(cost))
             {
                 call.Rejection = rejection
                     ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call))
                     ?? RejectInOutage(call.Spec);
+                if (call.Rejection is null)
+                    call.Rejection = redirect = redirects?.GetError(call.Spec, arguments, Session.Watched is not null);
                 CommandTracking.RecordReads(call);
             }
+            // An earlier write with an unknown outcome must not take effect after the client has continued at another node.
+            if (redirect is not null && await Batch.FenceAsync() is { } refusal)
+                call.Rejection = RespErrors.FromResult(call.Spec.Name, refusal, Server.IsInOutage);
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
                 _responses.Add(transaction.Add(call, call.Rejection));
@@ -454,7 +462,12 @@ internal sealed class RespConnection : IClientContext
     {
         if (!ReferenceEquals(name, _lastLookup.Name))
         {
-            var spec = Session.IsSentinel ? SentinelCommands.Find(name) : CommandTable.Find(name);
+            var spec = Session.Mode switch
+            {
+                ListenerMode.Sentinel => SentinelCommands.Find(name),
+                ListenerMode.Cluster => ClusterCommands.Find(name),
+                _ => CommandTable.Find(name),
+            };
             _lastLookup = spec is null ? ([], null) : (name, spec);
         }
         return _lastLookup.Spec;

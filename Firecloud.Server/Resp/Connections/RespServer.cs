@@ -81,7 +81,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         _tls = tls;
         _sentinelChannels = new ChannelHub(Work, node.Counters);
         _web = RespHost.Create(addresses, settings, limits, usesTls: tls is not null, (listen, index) =>
-            ConfigurePipeline(listen, tls, isSentinel: index > 0)
+            ConfigurePipeline(listen, tls, GetListeners(settings)[index].Mode)
         );
         _timeoutTimer = Time.CreateTimer(_ => OnTimer(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         ScheduleTimeoutCheck();
@@ -89,6 +89,9 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     /// <summary>Gets the endpoint of the Sentinel listener, or null if that listener is disabled.</summary>
     public IPEndPoint? SentinelAddress { get; private set; }
+
+    /// <summary>Gets the endpoint of the Redis Cluster listener, or null if that listener is disabled.</summary>
+    public IPEndPoint? ClusterAddress { get; private set; }
 
     public Switchover Switchover { get; }
 
@@ -144,12 +147,12 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         time ??= system.Time();
         var settings = node.Settings.Resp;
         var tls = ServerTls.LoadAndFollow(node);
-        var listeners = new[] { settings.Listen, settings.SentinelListen }.OfType<ListenAddress>();
+        var listeners = GetListeners(settings);
         var server = new RespServer(
             system,
             node,
             users ?? new UserRegistry(node.Settings.Access.Users, time),
-            await Task.WhenAll(listeners.Select(listener => listener.ResolveAsync())),
+            await Task.WhenAll(listeners.Select(listener => listener.Address.ResolveAsync())),
             tls,
             time
         );
@@ -164,11 +167,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            var sentinel = settings.SentinelListen is { } listen ? $" and {listen} (firecloud.resp.sentinel.listen)" : "";
-            throw new ConfigurationException(
-                $"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen){sentinel}: {e.Message}",
-                e
-            );
+            var addresses = string.Join(" and ", listeners.Select(listener => $"{listener.Address} ({listener.Setting})"));
+            throw new ConfigurationException($"Cannot listen on TCP {addresses}: {e.Message}", e);
         }
     }
 
@@ -264,14 +264,15 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     }
 
     /// <summary>Serves a connection until it closes. The connection must already hold a connection slot.</summary>
-    public async Task ServeAsync(ConnectionContext context, bool isSentinel = false)
+    public async Task ServeAsync(ConnectionContext context, ListenerMode mode = ListenerMode.Standalone)
     {
+        var isSentinel = mode == ListenerMode.Sentinel;
         // Send no error, because some clients try the next node only after a connection has failed.
-        if (Switchover.IsClosing && !isSentinel)
+        if ((Switchover.IsClosing && !isSentinel) || (mode == ListenerMode.Cluster && Topology is null))
             return;
         var session = new RespSession(Time)
         {
-            IsSentinel = isSentinel,
+            Mode = mode,
             Id = _ids.Next(),
             RemoteEndPoint = context.RemoteEndPoint,
             LocalEndPoint = context.LocalEndPoint,
@@ -364,6 +365,19 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         return Channels.DeliverAsync(user, messages);
     }
 
+    private static List<(ListenerMode Mode, ListenAddress Address, string Setting)> GetListeners(RespSettings settings)
+    {
+        List<(ListenerMode, ListenAddress, string)> listeners =
+        [
+            (ListenerMode.Standalone, settings.Listen!, "firecloud.resp.listen"),
+        ];
+        if (settings.SentinelListen is { } sentinel)
+            listeners.Add((ListenerMode.Sentinel, sentinel, "firecloud.resp.sentinel.listen"));
+        if (settings.ClusterListen is { } cluster)
+            listeners.Add((ListenerMode.Cluster, cluster, "firecloud.resp.cluster.listen"));
+        return listeners;
+    }
+
     // Returns the user that the client's certificate identifies, or null. The login is audited.
     private Principal? AuthenticateCertificate(ConnectionContext context)
     {
@@ -382,16 +396,21 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     {
         var bound = _web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses;
         var endPoints = bound.Select(text => new Uri(text)).Select(uri => new IPEndPoint(IPAddress.Parse(uri.Host), uri.Port));
-        Address = endPoints.First();
-        SentinelAddress = endPoints.ElementAtOrDefault(1);
-        var host = Node.Address.Host;
-        var sentinel = SentinelAddress is null
-            ? ""
-            : Settings.AdvertisedSentinelAddress ?? Settings.SentinelListen!.GetReachableAddress(host, SentinelAddress.Port);
-        var server = Settings.AdvertisedAddress ?? Settings.Listen!.GetReachableAddress(host, Address.Port);
-        _ = Switchover.RunAsync(new RedisListeners(server, sentinel), Stopping);
+        var byMode = GetListeners(Settings).Select(listener => listener.Mode).Zip(endPoints).ToDictionary();
+        Address = byMode[ListenerMode.Standalone];
+        SentinelAddress = byMode.GetValueOrDefault(ListenerMode.Sentinel);
+        ClusterAddress = byMode.GetValueOrDefault(ListenerMode.Cluster);
+        var server = GetAdvertised(Address, Settings.Listen, Settings.AdvertisedAddress);
+        var sentinel = GetAdvertised(SentinelAddress, Settings.SentinelListen, Settings.AdvertisedSentinelAddress);
+        var cluster = GetAdvertised(ClusterAddress, Settings.ClusterListen, Settings.AdvertisedClusterAddress);
+        _ = Switchover.RunAsync(new RedisListeners(server, sentinel) { Cluster = cluster }, Stopping);
         if (SentinelAddress is not null)
             _ = new SwitchAnnouncer(this).RunAsync(Stopping);
+        if (ClusterAddress is not null)
+            _ = new TopologyTracker(this, cluster).RunAsync(Stopping);
+
+        string GetAdvertised(IPEndPoint? endPoint, ListenAddress? listen, string? configured) =>
+            endPoint is null ? "" : configured ?? listen!.GetReachableAddress(Node.Address.Host, endPoint.Port);
     }
 
     private void OnTimer()
@@ -440,7 +459,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
-    private void ConfigurePipeline(ListenOptions listen, ServerTls? tls, bool isSentinel)
+    private void ConfigurePipeline(ListenOptions listen, ServerTls? tls, ListenerMode mode)
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
@@ -449,6 +468,6 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             new TlsListener(tls, timeout, text => Warnings.LogWarning(310, text)).AddTo(listen);
             listen.Use(next => context => TlsTransport.RunAsync(context, next));
         }
-        listen.Run(context => ServeAsync(context, isSentinel));
+        listen.Run(context => ServeAsync(context, mode));
     }
 }

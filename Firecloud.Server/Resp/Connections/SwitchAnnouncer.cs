@@ -39,9 +39,9 @@ internal sealed class SwitchAnnouncer(RespServer server)
     private void Announce(string previous, string primary)
     {
         foreach (var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, previous, primary))
-            Send(message, toSentinelClients: true);
+            Send(message, ListenerMode.Sentinel);
         // StackExchange.Redis subscribes at only one Sentinel, which may have failed with the previous primary.
-        Send(ReportedRole.CheckRequest, toSentinelClients: false);
+        Send(ReportedRole.CheckRequest, ListenerMode.Standalone);
     }
 
     private async Task RequestRoleChecksAsync(CancellationToken stopping)
@@ -51,13 +51,13 @@ internal sealed class SwitchAnnouncer(RespServer server)
             await Task.Delay(CheckRequestInterval, stopping);
             // During a check, the client spreads its commands over several nodes. A pause would prolong that.
             if (server.Switchover.Pause is null && server.Connections.Any(client => client.Session.Role.NeedsCheck))
-                Send(ReportedRole.CheckRequest, toSentinelClients: false);
+                Send(ReportedRole.CheckRequest, ListenerMode.Standalone);
         }
     }
 
-    private void Send(ChannelMessage message, bool toSentinelClients)
+    private void Send(ChannelMessage message, ListenerMode mode)
     {
-        foreach (var client in server.Connections.Where(client => client.Session.IsSentinel == toSentinelClients))
+        foreach (var client in server.Connections.Where(client => client.Session.Mode == mode))
             client.Notifications.Announce(message);
     }
 }

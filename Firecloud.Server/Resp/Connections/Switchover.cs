@@ -23,7 +23,7 @@ internal sealed class Switchover(RespServer server)
     private static readonly TimeSpan SlowCommandTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan MaxPauseExtension = TimeSpan.FromSeconds(1.5);
 
-    // The time for which a leaving node lets its clients follow Sentinel before it closes their connections.
+    // The time for which a leaving node lets its clients follow Sentinel or redirects before it closes their connections.
     private static readonly TimeSpan FollowPeriod = TimeSpan.FromSeconds(2.5);
     private static readonly TimeSpan LastResponseTimeout = TimeSpan.FromSeconds(1);
 
@@ -44,6 +44,8 @@ internal sealed class Switchover(RespServer server)
     private ServiceView View => server.Node.Service;
 
     private IEnumerable<RespConnection> DataClients => server.Connections.Where(client => !client.Session.IsSentinel);
+
+    private bool CanDirectClients => server.SentinelAddress is not null || DataClients.Any(client => client.Session.IsCluster);
 
     /// <summary>Advertises the listeners once the node is ready, and then follows the view until the server stops.</summary>
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
@@ -70,7 +72,7 @@ internal sealed class Switchover(RespServer server)
     {
         _stopTime.Start();
         var hasSentinel = server.SentinelAddress is not null;
-        if (hasSentinel)
+        if (CanDirectClients)
             await PollAsync(IsFinished, FollowPeriod);
         _isClosing = true;
         DrainAfterNextResponse();
@@ -109,10 +111,11 @@ internal sealed class Switchover(RespServer server)
             await Task.Delay(PollInterval);
     }
 
-    // StackExchange.Redis would fail the commands behind that response, so ReportedRole moves it instead.
+    // StackExchange.Redis would fail the commands behind that response, so ReportedRole moves it instead. Redirects move
+    // the clients of the Redis Cluster listener.
     private void DrainAfterNextResponse()
     {
-        foreach (var client in DataClients.Where(client => !client.Session.IsStackExchange))
+        foreach (var client in DataClients.Where(client => client.Session is { IsStackExchange: false, IsCluster: false }))
             client.DrainAfterNextResponse();
     }
 
@@ -159,7 +162,7 @@ internal sealed class Switchover(RespServer server)
     // command may therefore be in progress from the release until those clients have left.
     private async Task ReleaseAsync(RedisListeners listeners, CancellationToken stopping)
     {
-        if (server.SentinelAddress is null || View.Outage is not null || !DataClients.Any())
+        if (!CanDirectClients || View.Outage is not null || !DataClients.Any())
         {
             server.Node.Advertise(listeners);
             return;

@@ -84,6 +84,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets the session state of the client.</summary>
     public RespSession Session => Client.Session;
 
+    /// <summary>Gets the topology if the client uses the Redis Cluster listener, and null otherwise.</summary>
+    public ClusterTopology? Topology => Session.IsCluster ? Server.Topology : null;
+
     /// <summary>Gets the client's resource account. Command handlers use <see cref="RunStepsAsync"/> instead.</summary>
     public ClientAccount Account => Client.Account;
 
@@ -136,7 +139,12 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     }
 
     /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
-    public UserRanges CreateRanges(CancellationToken stop) => new(Server.Node, Session.User!, stop, Account.Flow);
+    /// <remarks>Redis Cluster clients send the range commands of Redis to every primary, and combine the results.</remarks>
+    public UserRanges CreateRanges(CancellationToken stop) =>
+        new(Server.Node, Session.User!, stop, Account.Flow)
+        {
+            OmittedShards = Topology is { } topology && Spec.Group != "firecloud" ? topology.OtherShards : default,
+        };
 
     /// <summary>
     /// Runs a handler that reads ranges, and converts a refused read to an error response. The handler stops when the server

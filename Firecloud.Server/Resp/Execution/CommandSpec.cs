@@ -61,6 +61,15 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     /// <summary>Gets a value indicating whether the command has no keys.</summary>
     public bool IsEmpty => First == 0 && CountAt == 0;
 
+    /// <summary>Returns the first of <see cref="GetKeys"/> without allocating memory, or null if there is none.</summary>
+    public byte[]? GetFirstKey(byte[][] arguments)
+    {
+        if (First > 0)
+            return First < arguments.Length ? arguments[First] : null;
+        var hasCount = CountAt > 0 && CountAt + 1 < arguments.Length;
+        return hasCount && RespNumber.TryParse(arguments[CountAt], out var count) && count > 0 ? arguments[CountAt + 1] : null;
+    }
+
     /// <summary>Extracts the keys from a command's arguments.</summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
     public IEnumerable<byte[]> GetKeys(byte[][] arguments)
@@ -135,6 +144,12 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
 
     /// <summary>The positions of the keys among the command's arguments.</summary>
     public KeyPositions Keys { get; init; }
+
+    /// <summary>The positions of the shard channels, which COMMAND reports as keys because clients route by them.</summary>
+    public KeyPositions? ShardChannels { get; init; }
+
+    /// <summary>True if the channels of the command are shard channels.</summary>
+    public bool IsSharded => ShardChannels is not null;
 
     /// <summary>True if the first argument is a channel name, which is authorized and audited like a key.</summary>
     public bool HasChannel { get; init; }
@@ -225,6 +240,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             yield return "readonly";
         if (Flags.HasFlag(CommandFlags.Admin))
             yield return "admin";
+        if (Group == "pubsub")
+            yield return "pubsub";
         if (Flags.HasFlag(CommandFlags.NoAuth))
             yield return "no_auth";
         if (Flags.HasFlag(CommandFlags.Fast))

@@ -24,8 +24,18 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The local endpoint of the connection.</summary>
     public required EndPoint? LocalEndPoint { get; init; }
 
-    /// <summary>True if the client has connected to the Sentinel listener.</summary>
-    public bool IsSentinel { get; init; }
+    /// <summary>The mode of the listener to which the client has connected.</summary>
+    public ListenerMode Mode { get; init; }
+
+    /// <summary>The name of the mode in HELLO and INFO.</summary>
+    public string ModeName => Mode.ToString().ToLowerInvariant();
+
+    public bool IsSentinel => Mode == ListenerMode.Sentinel;
+
+    public bool IsCluster => Mode == ListenerMode.Cluster;
+
+    /// <summary>The redirect state of a Redis Cluster connection, or null for the other listeners.</summary>
+    public ClusterRedirects? Redirects => IsCluster ? field ??= new() : null;
 
     /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
     public long ConnectedMs { get; } = time.MonotonicMs();
@@ -101,7 +111,8 @@ internal sealed class RespSession(TimeProvider time)
         string.Create(
             CultureInfo.InvariantCulture,
             $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
-                + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount} psub={pushes.PatternCount} ssub=0 "
+                + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount - pushes.ShardChannelCount} "
+                + $"psub={pushes.PatternCount} ssub={pushes.ShardChannelCount} "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
 

@@ -44,7 +44,7 @@ internal static class ScriptRules
     private static bool IsAllowed(CommandCall call) =>
         call.Spec.Plan is not null
         && !call.IsAdmin
-        && (IsDataCommand(call.Spec) || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH");
+        && (IsDataCommand(call.Spec) || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH" or "SPUBLISH");
 
     private static bool IsDataCommand(CommandSpec spec) =>
         spec is { RequiredKind: not null } or { Group: "generic" } && !spec.Keys.IsEmpty;

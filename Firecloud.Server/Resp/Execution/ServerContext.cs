@@ -71,6 +71,9 @@ internal abstract class ServerContext
     /// <summary>Gets the positions of recent SCAN iterations.</summary>
     public ScanAnchors ScanAnchors { get; }
 
+    /// <summary>Gets or sets the topology of the Redis Cluster listener, or null if that listener is disabled.</summary>
+    public ClusterTopology? Topology { get; set; }
+
     public GroupExecutor Groups { get; }
 
     public HotCollections HotCollections { get; } = new();
@@ -95,7 +98,7 @@ internal abstract class ServerContext
     /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
     public abstract IEnumerable<IClientContext> Clients { get; }
 
-    /// <summary>Gets a live view of the connections of both listeners, in no particular order.</summary>
+    /// <summary>Gets a live view of the connections of all listeners, in no particular order.</summary>
     public abstract IEnumerable<IClientContext> Connections { get; }
 
     public abstract int ClientCount { get; }

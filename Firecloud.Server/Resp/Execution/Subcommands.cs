@@ -14,7 +14,6 @@ internal static class Subcommands
         ["CLIENT"] = ["PAUSE", "UNPAUSE", "UNBLOCK"],
         ["COMMAND"] = ["GETKEYSANDFLAGS"],
         ["MEMORY"] = ["DOCTOR", "MALLOC-STATS", "PURGE", "STATS"],
-        ["PUBSUB"] = ["SHARDCHANNELS", "SHARDNUMSUB"],
         ["SCRIPT"] = ["DEBUG"],
     };
 

@@ -88,7 +88,9 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     public Task DisconnectAfterLossAsync(string user, Principal? rights) =>
         ForEachAsync(Channels.Subscriptions.Concat(_patternsByPrefix.Subscriptions), user, subscription =>
         {
-            var start = subscription.IsPattern ? Glob.GetLiteralPrefix(subscription.Name) : subscription.Name;
+            var start = subscription.IsPattern
+                ? Glob.GetLiteralPrefix(subscription.Name)
+                : ChannelNames.FromInternal(subscription.Name);
             var isInScope = subscription.IsPattern ? rights?.CanSeeAnyKeyWithPrefix(start) : rights?.CanSeeKey(start);
             if (isInScope != false && !ChannelNames.IsReserved(start))
                 subscription.Client.OnMessagesLost(subscription, "Another node has discarded messages that the client may need.");
@@ -107,6 +109,8 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
                 receivers[i] += group.Subscriptions.Count;
                 AddTarget(i, group);
             }
+            if (ChannelNames.IsSharded(channel))
+                continue;
             for (var lengths = Volatile.Read(ref _prefixLengths); lengths != 0; lengths &= lengths - 1)
             {
                 var length = BitOperations.TrailingZeroCount(lengths);
@@ -140,6 +144,8 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private SubscriptionPage CountReceivers(string user, byte[] channel)
     {
         var count = CountSubscribers(channel);
+        if (ChannelNames.IsSharded(channel))
+            return new([count], [], HasMore: false);
         var budget = (long)MaxQueryPatternBytes;
         var patterns = Enumerable
             .Range(0, Math.Min(channel.Length, MaxIndexedPrefixBytes) + 1)

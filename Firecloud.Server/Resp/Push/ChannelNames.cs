@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
 
@@ -13,6 +14,24 @@ internal static class ChannelNames
 
     /// <summary>The error for a channel outside the user's prefixes, with the text that Redis uses.</summary>
     public const string NoPermission = "NOPERM No permissions to access a channel";
+
+    // Shard channels are a separate namespace. The nodes keep them under a reserved prefix, which no client can use directly.
+    private static ReadOnlySpan<byte> ShardPrefix => "__redis__:shard:"u8;
+
+    /// <summary>Returns the name under which the nodes know a client's channel or shard channel.</summary>
+    public static byte[] ToInternal(byte[] name, bool isSharded) => isSharded ? [.. ShardPrefix, .. name] : name;
+
+    /// <summary>Reverses <see cref="ToInternal"/>.</summary>
+    public static byte[] FromInternal(byte[] name) => IsSharded(name) ? name[ShardPrefix.Length..] : name;
+
+    /// <summary>Returns true if an internal name belongs to a shard channel.</summary>
+    public static bool IsSharded(ReadOnlySpan<byte> name) => name.StartsWith(ShardPrefix);
+
+    /// <summary>Returns an error if clients may not publish to a channel, and null otherwise.</summary>
+    public static string? Validate(byte[] name, int maxKeyBytes) =>
+        IsReserved(name)
+            ? $"ERR The channel '{RespErrors.Excerpt(name)}' is reserved for the node's notifications. Use another name."
+            : ValidateLength(name, maxKeyBytes);
 
     /// <summary>Returns true if only the node may send messages on channels whose names start with these bytes.</summary>
     public static bool IsReserved(ReadOnlySpan<byte> name) =>

@@ -78,6 +78,9 @@ internal sealed class ClientNotifications(
     /// <summary>Gets the number of patterns that the client has subscribed to.</summary>
     public int PatternCount => _subscriptions.PatternCount;
 
+    /// <summary>Gets the number of shard channels that the client has subscribed to.</summary>
+    public int ShardChannelCount => _subscriptions.ShardChannelCount;
+
     /// <summary>Gets the state of client-side caching, or null if tracking is off.</summary>
     public ClientTracking? Tracking => _tracking;
 
@@ -187,7 +190,7 @@ internal sealed class ClientNotifications(
         var pattern = subscription.IsPattern ? subscription.Name : null;
         lock (_lock)
         {
-            if (subscription.HasEnded || client.IsAborted || !CanSee(channel))
+            if (subscription.HasEnded || client.IsAborted || !CanSee(ChannelNames.FromInternal(channel)))
                 return false;
             Enqueue(CreatePubSubMessage(pattern, channel, payload), (pattern?.Length ?? 0) + channel.Length + payload.Length);
             UpdateMemoryUsage();
@@ -435,10 +438,11 @@ internal sealed class ClientNotifications(
         writer =>
         {
             writer.Push(pattern is null ? 3 : 4);
-            writer.Bulk(pattern is null ? "message" : "pmessage");
+            var kind = ChannelNames.IsSharded(channel) ? "smessage" : "message";
+            writer.Bulk(pattern is null ? kind : "pmessage");
             if (pattern is not null)
                 writer.Bulk(pattern.AsSpan());
-            writer.Bulk(channel.AsSpan());
+            writer.Bulk(ChannelNames.FromInternal(channel).AsSpan());
             writer.Bulk(message.AsSpan());
         };
 

@@ -18,6 +18,8 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
 
     public int PatternCount => _patterns.Count;
 
+    public int ShardChannelCount { get; private set; }
+
     /// <summary>Gets the estimated memory of the subscriptions, in bytes.</summary>
     public long Bytes { get; private set; }
 
@@ -32,6 +34,7 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
         Remove(subscription.Name, subscription.IsPattern);
         map.Add(subscription.Name, subscription);
         Bytes += subscription.Name.Length + OverheadBytes;
+        ShardChannelCount += ChannelNames.IsSharded(subscription.Name) ? 1 : 0;
         hub.Add(subscription);
     }
 
@@ -41,6 +44,7 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
             return;
         subscription.HasEnded = true;
         Bytes -= name.Length + OverheadBytes;
+        ShardChannelCount -= ChannelNames.IsSharded(name) ? 1 : 0;
         hub.Remove(subscription);
         ClientOverhead.Trim(GetMap(isPattern));
     }
@@ -57,6 +61,7 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
             ClientOverhead.Trim(map);
         }
         Bytes = 0;
+        ShardChannelCount = 0;
         _ = hub.RemoveAsync(all);
     }
 

@@ -183,7 +183,7 @@ internal sealed partial class Script
     private static partial Regex Escape();
 
     [GeneratedRegex(
-        """\G\.(?:(?!p?call)\w|p?call\s*\(\s*(['"])(?!publish)\w+\1\s*[,)])""",
+        """\G\.(?:(?!p?call)\w|p?call\s*\(\s*(['"])(?!s?publish)\w+\1\s*[,)])""",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant
     )]
     private static partial Regex OtherCall();

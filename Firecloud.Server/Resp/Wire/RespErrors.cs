@@ -6,8 +6,8 @@ namespace Firecloud.Server.Resp.Wire;
 
 /// <summary>
 /// The error messages of the Redis protocol server. Clients interpret the first word of an error, so Firecloud avoids the
-/// prefixes that client libraries retry automatically (TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK). It uses LOADING
-/// only for commands that were not applied.
+/// prefixes that client libraries retry automatically (TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, ASK). It uses LOADING and
+/// MOVED only for commands that were not applied.
 /// </summary>
 internal static class RespErrors
 {

@@ -124,10 +124,10 @@ internal static class ConnectionCommands
             call.Client.Notifications.Reset(); // A RESP2 client would mistake push messages for responses.
         session.Protocol = (int)version;
         session.Name = name ?? session.Name;
-        return writer => WriteHello(writer, session);
+        return writer => WriteHello(writer, session, isReplica: call.Topology is { IsPrimary: false });
     }
 
-    private static void WriteHello(RespWriter writer, RespSession session)
+    private static void WriteHello(RespWriter writer, RespSession session, bool isReplica)
     {
         writer.Protocol = session.Protocol;
         writer.Map(7);
@@ -140,9 +140,9 @@ internal static class ConnectionCommands
         writer.Bulk("id");
         writer.Integer(session.Id);
         writer.Bulk("mode");
-        writer.Bulk(session.IsSentinel ? "sentinel" : "standalone");
+        writer.Bulk(session.ModeName);
         writer.Bulk("role");
-        writer.Bulk("master");
+        writer.Bulk(isReplica ? "replica" : "master");
         writer.Bulk("modules");
         writer.Array(0);
     }
@@ -222,6 +222,7 @@ internal static class ConnectionCommands
 
     private static ResponseWriter Reset(CommandCall call)
     {
+        call.Session.Redirects?.ReadsFromReplicas = false;
         var session = call.Session;
         session.Protocol = 2;
         session.Name = "";

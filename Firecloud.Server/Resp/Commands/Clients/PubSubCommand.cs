@@ -19,6 +19,7 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     private const int MaxPrefixBytes = 256;
 
     private readonly HashSet<(CellExchange, int)> _unresponsive = [];
+    private readonly bool _isSharded = call.Is(1, "SHARDCHANNELS") || call.Is(1, "SHARDNUMSUB");
 
     private int MaxPageBytes => call.Server.Node.Settings.FrameSize;
 
@@ -28,10 +29,10 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     private Task<ResponseWriter> DispatchAsync() =>
         (call.Text(1).ToUpperInvariant(), call.Count) switch
         {
-            ("CHANNELS", 2) => ListChannelsAsync([(byte)'*']),
-            ("CHANNELS", 3) => ListChannelsAsync(call[2]),
+            ("CHANNELS" or "SHARDCHANNELS", 2) => ListChannelsAsync([(byte)'*']),
+            ("CHANNELS" or "SHARDCHANNELS", 3) => ListChannelsAsync(call[2]),
             ("NUMPAT", 2) => CountPatternsAsync(),
-            ("NUMSUB", _) => CountSubscribersAsync(),
+            ("NUMSUB" or "SHARDNUMSUB", _) => CountSubscribersAsync(),
             _ => Task.FromResult(Subcommands.HandleUnmatched(call)),
         };
 
@@ -52,7 +53,7 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
                 continue;
             var query = new SubscriptionQuery(0, SubscriptionQueryKind.Subscribers)
             {
-                Channels = indexes.ConvertAll(j => call[j]),
+                Channels = indexes.ConvertAll(j => ChannelNames.ToInternal(call[j], _isSharded)),
             };
             foreach (var (index, count) in (await QueryAsync(query)).SelectMany(page => indexes.Zip(page.Counts)))
                 counts[index] += count;
@@ -86,11 +87,14 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
             return Fail(error);
         var names = new List<byte[]>();
         var bytes = 0L;
-        var prefix = Glob.GetLiteralPrefix(pattern);
+        var prefix = ChannelNames.ToInternal(Glob.GetLiteralPrefix(pattern), _isSharded);
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         var interval = KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, MaxPrefixBytes)]);
-        await ForEachNameAsync(new SubscriptionQuery(0, SubscriptionQueryKind.Channels) { Interval = interval }, name =>
+        await ForEachNameAsync(new SubscriptionQuery(0, SubscriptionQueryKind.Channels) { Interval = interval }, channel =>
         {
+            if (ChannelNames.IsSharded(channel) != _isSharded)
+                return;
+            var name = ChannelNames.FromInternal(channel);
             if (bytes > maxBytes || !ChannelNames.IsVisible(call.Session.User!, name) || !Glob.Matches(pattern, name))
                 return;
             names.Add(name);

@@ -6,7 +6,7 @@ using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands.Clients;
 
-/// <summary>Implements the Redis commands PUBLISH and PUBSUB.</summary>
+/// <summary>Implements the Redis commands PUBLISH, SPUBLISH and PUBSUB.</summary>
 internal static class PublishCommands
 {
     public static readonly CommandSpec[] All =
@@ -25,12 +25,24 @@ internal static class PublishCommands
                 + "A message is limited like a value (firecloud.limits.value). Channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.",
             Plan = Publish,
         },
+        new("SPUBLISH", 3, CommandFlags.Write | CommandFlags.Fast)
+        {
+            Syntax = "shardchannel message",
+            Group = "pubsub",
+            Since = "7.0.0",
+            HasChannel = true,
+            ShardChannels = KeyPositions.One,
+            Summary = "Sends a message to the subscribers of a shard channel, and returns the number of receivers.",
+            Atomicity = "The guarantees of PUBLISH apply.",
+            Differences = "The message is sent to all nodes, so it has the same cost and limits as with PUBLISH.",
+            Plan = Publish,
+        },
         new("PUBSUB", -2, CommandFlags.None)
         {
-            Syntax = "CHANNELS [pattern] | NUMSUB [channel …] | NUMPAT",
+            Syntax = "CHANNELS [pattern] | NUMSUB [channel …] | NUMPAT | SHARDCHANNELS [pattern] | SHARDNUMSUB [shardchannel …]",
             Group = "pubsub",
             Since = "2.8.0",
-            Subcommands = ["CHANNELS", "NUMSUB", "NUMPAT"],
+            Subcommands = ["CHANNELS", "NUMSUB", "NUMPAT", "SHARDCHANNELS", "SHARDNUMSUB"],
             Summary =
                 "Returns the channels that have subscribers, the number of subscribers of the given channels, or the number of distinct patterns.",
             Differences =
@@ -45,7 +57,7 @@ internal static class PublishCommands
 
     private static ResponseWriter Publish(CommandCall call)
     {
-        var message = new ChannelMessage(call[1], call[2]);
+        var message = new ChannelMessage(ChannelNames.ToInternal(call[1], call.Spec.IsSharded), call[2]);
         if (Validate(call) is { } error)
             return Fail(error);
         var pending = call.Message = new PendingMessage(call.Client, message);
@@ -55,11 +67,9 @@ internal static class PublishCommands
     private static string? Validate(CommandCall call)
     {
         var limits = call.Server.Node.Limits;
-        if (ChannelNames.IsReserved(call[1]))
-            return $"ERR The channel '{RespErrors.Excerpt(call[1])}' is reserved for the node's notifications. Use another name.";
         return call[2].Length > limits.MaxValueBytes
             ? $"ERR The message has {call[2].Length} bytes, but the limit is {limits.MaxValueBytes} (firecloud.limits.value). "
                 + "Split the message, or raise the limit."
-            : ChannelNames.ValidateLength(call[1], limits.MaxKeyBytes);
+            : ChannelNames.Validate(call[1], limits.MaxKeyBytes);
     }
 }

@@ -32,6 +32,25 @@ internal static class PushCommands
         CreateSubscribeSpec("PSUBSCRIBE", "pattern …", isPattern: true),
         CreateUnsubscribeSpec("UNSUBSCRIBE", "[channel …]", isPattern: false),
         CreateUnsubscribeSpec("PUNSUBSCRIBE", "[pattern …]", isPattern: true),
+        new("SSUBSCRIBE", -2, CommandFlags.None)
+        {
+            Syntax = "shardchannel …",
+            Group = "pubsub",
+            Since = "7.0.0",
+            ShardChannels = KeyPositions.All,
+            Summary = "Subscribes to the given shard channels.",
+            Differences = "Every node accepts every shard channel, and a subscription continues when its hash slot moves.",
+            Run = call => SubscribeAsync(call, isPattern: false),
+        },
+        new("SUNSUBSCRIBE", -1, CommandFlags.None)
+        {
+            Syntax = "[shardchannel …]",
+            Group = "pubsub",
+            Since = "7.0.0",
+            ShardChannels = KeyPositions.All,
+            Summary = "Unsubscribes from the given shard channels, or from all shard channels if none is given.",
+            Run = call => UnsubscribeAsync(call, isPattern: false),
+        },
         new("FIRECLOUD.WATCH", -1, CommandFlags.ReadOnly)
         {
             Syntax = "[prefix]",
@@ -87,19 +106,19 @@ internal static class PushCommands
         {
             foreach (var (channel, prefix) in channels.Zip(prefixes))
             {
-                pushes.Subscribe(channel, isPattern, prefix);
-                counts.Add(pushes.SubscriptionCount);
+                pushes.Subscribe(ChannelNames.ToInternal(channel, call.Spec.IsSharded), isPattern, prefix);
+                counts.Add(CountSubscriptions(call));
             }
         });
-        return error is null
-            ? RespondWithSubscriptionCounts(isPattern ? "psubscribe" : "subscribe", channels, counts)
-            : Fail(error);
+        return error is null ? RespondWithSubscriptionCounts(call.Spec.LowerName, channels, counts) : Fail(error);
     }
 
     private static string? ValidateSubscription(CommandCall call, byte[] channel, bool isPattern)
     {
         var user = call.Session.User!;
         var maxKeyBytes = call.Server.Node.Limits.MaxKeyBytes;
+        if (call.Spec.IsSharded)
+            return ChannelNames.Validate(channel, maxKeyBytes) ?? (user.CanSeeKey(channel) ? null : ChannelNames.NoPermission);
         if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
             return error;
         if (call.Session.IsSentinel || channel.AsSpan().SequenceEqual(ReportedRole.CheckRequest.Channel))
@@ -116,18 +135,31 @@ internal static class PushCommands
     {
         var pushes = call.Client.Notifications;
         var counts = new List<int>();
-        byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
+        byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : GetSubscriptions(call, isPattern);
         await call.RunStepsAsync(channels, canRefuse: false, channel =>
         {
-            pushes.Unsubscribe(channel, isPattern);
-            counts.Add(pushes.SubscriptionCount);
+            pushes.Unsubscribe(ChannelNames.ToInternal(channel, call.Spec.IsSharded), isPattern);
+            counts.Add(CountSubscriptions(call));
         });
         call.Server.Watches.Retain(pushes, pushes.Prefixes);
         if (channels.Length == 0)
-            counts.Add(pushes.SubscriptionCount);
+            counts.Add(CountSubscriptions(call));
         // After a RESP2 client has unsubscribed, it would mistake pending notifications for command responses.
         pushes.MustPrecedeResponse = true;
-        return RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
+        return RespondWithSubscriptionCounts(call.Spec.LowerName, channels, counts);
+    }
+
+    private static byte[][] GetSubscriptions(CommandCall call, bool isPattern)
+    {
+        var names = call.Client.Notifications.GetSubscriptions(isPattern);
+        return [.. names.Where(name => ChannelNames.IsSharded(name) == call.Spec.IsSharded).Select(ChannelNames.FromInternal)];
+    }
+
+    // As in Redis, shard channels are counted separately.
+    private static int CountSubscriptions(CommandCall call)
+    {
+        var pushes = call.Client.Notifications;
+        return call.Spec.IsSharded ? pushes.ShardChannelCount : pushes.SubscriptionCount - pushes.ShardChannelCount;
     }
 
     private static ResponseWriter RespondWithSubscriptionCounts(string messageKind, byte[][] channels, List<int> counts) =>

@@ -89,7 +89,8 @@ internal static class TransactionCommands
             return Fail($"EXECABORT Transaction discarded because of: {reason}");
         }
         session.Transaction?.Refuse();
-        if (call.Spec.Name == "WATCH" && session.User is not null && !RespErrors.IsRaisedByRedis(error))
+        var isRedirect = error.StartsWith(ClusterRedirects.ErrorPrefix, StringComparison.Ordinal);
+        if (call.Spec.Name == "WATCH" && session.User is not null && !isRedirect && !RespErrors.IsRaisedByRedis(error))
             (session.Watched ??= new WatchedKeys(call.Client)).MarkFailed();
         return Fail(error);
     }

@@ -26,6 +26,7 @@ internal static class RespInfo
         "stats",
         "replication",
         "cpu",
+        "cluster",
         "keyspace",
         "firecloud",
     ];
@@ -41,6 +42,8 @@ internal static class RespInfo
         var text = new StringBuilder();
         foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
         {
+            if (section == "cluster" && !call.Session.IsCluster)
+                continue;
             if (text.Length > 0)
                 text.Append("\r\n");
             text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
@@ -74,7 +77,7 @@ internal static class RespInfo
     ) =>
         section switch
         {
-            "server" => GetServerFields(server),
+            "server" => GetServerFields(call, server),
             "clients" =>
             [
                 ("connected_clients", server.ClientCount),
@@ -106,6 +109,8 @@ internal static class RespInfo
                 ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
+            "cluster" => [("cluster_enabled", 1)],
+            "replication" when call.Topology is { } topology => GetReplicationFields(topology),
             "replication" => [("role", await call.Session.Role.GetAsync(call)), ("connected_slaves", 0)],
             "cpu" => GetCpuFields(),
             // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
@@ -140,21 +145,29 @@ internal static class RespInfo
         return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
     }
 
-    private static (string, object)[] GetServerFields(ServerContext server)
+    private static (string, object)[] GetServerFields(CommandCall call, ServerContext server)
     {
         var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
         return
         [
             ("redis_version", ServerCommands.RedisVersion),
             ("firecloud_version", Version),
-            ("redis_mode", "standalone"),
+            ("redis_mode", call.Session.ModeName),
             ("os", RuntimeInformation.OSDescription),
             ("arch_bits", 64),
             ("process_id", Environment.ProcessId),
-            ("tcp_port", server.Address.Port),
+            ("tcp_port", call.Topology?.Self.Port ?? server.Address.Port),
             ("uptime_in_seconds", uptime),
             ("uptime_in_days", uptime / 86_400),
         ];
+    }
+
+    private static (string, object)[] GetReplicationFields(ClusterTopology topology)
+    {
+        if (topology.IsPrimary)
+            return [("role", "master"), ("connected_slaves", 0)];
+        var primary = topology.LocalCell.Primary;
+        return [("role", "slave"), ("master_host", primary.Host), ("master_port", primary.Port), ("master_link_status", "up")];
     }
 
     private static (string, object)[] GetCpuFields()

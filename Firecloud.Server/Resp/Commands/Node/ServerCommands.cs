@@ -35,7 +35,8 @@ internal static class ServerCommands
                 "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
             Differences =
                 "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
-                + "every node accepts writes, except to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). `INFO keyspace` returns the counters of the replicas, which are "
+                + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
+                + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). `INFO keyspace` returns the counters of the replicas, which are "
                 + "estimates during writes and shard moves. `avg_ttl` is always 0.",
             Run = RespInfo.RunAsync,
         },
