@@ -1,4 +1,6 @@
 using System.Globalization;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using StackExchange.Redis;
 
@@ -15,8 +17,15 @@ internal sealed record ClientOperation(string Worker, long StartMs, long EndMs, 
     public long? Value { get; } = long.TryParse(Result, CultureInfo.InvariantCulture, out var value) ? value : null;
 }
 
+/// <summary>The servers to which a <see cref="DefaultClient"/> connects.</summary>
+/// <param name="IsCluster">True for Redis Cluster listeners, and false for Sentinels.</param>
+/// <param name="Addresses">The listeners, as host:port.</param>
+/// <param name="Password">The password of the user "app".</param>
+/// <param name="Pki">The issuer of the servers' certificates.</param>
+internal sealed record ClientTarget(bool IsCluster, string[] Addresses, string Password, TestPki Pki);
+
 /// <summary>
-/// Runs a Redis library with no settings other than the Sentinels, a login and TLS. Four workers increment a counter each, one
+/// Runs a Redis library with no settings other than the addresses, a login and TLS. Four workers increment a counter each, one
 /// pushes numbered jobs, and one pops them. Each appends its operations to a file, one <see cref="ClientOperation"/> per line.
 /// </summary>
 internal sealed class DefaultClient : IAsyncDisposable
@@ -30,13 +39,13 @@ internal sealed class DefaultClient : IAsyncDisposable
 
     private string LogFile => Path.Combine(_directory.Path, "operations");
 
-    public static async Task<DefaultClient> StartAsync(string library, SentinelDeployment deployment)
+    public static async Task<DefaultClient> StartAsync(string library, ClientTarget target)
     {
         var client = new DefaultClient();
         await File.WriteAllTextAsync(client.LogFile, "");
         client._library = library switch
         {
-            "StackExchange.Redis" => await client.StartStackExchangeAsync(deployment),
+            "StackExchange.Redis" => await client.StartStackExchangeAsync(target),
             "redis-py" => StartScript(Prerequisites.SystemPython, "defaults.py"),
             "redis-rb" => StartScript("ruby", "defaults.rb"),
             _ => StartScript("node", "defaults.mjs"),
@@ -46,7 +55,16 @@ internal sealed class DefaultClient : IAsyncDisposable
         ServerProcess StartScript(string interpreter, string script)
         {
             var path = Path.Combine(Prerequisites.ClientsDirectory, script);
-            string[] arguments = [path, library, client.LogFile, deployment.CaFile, deployment.Password, .. deployment.Sentinels];
+            var mode = target.IsCluster ? "cluster" : "sentinel";
+            string[] arguments =
+            [
+                path,
+                $"{library}/{mode}",
+                client.LogFile,
+                target.Pki.RootFile,
+                target.Password,
+                .. target.Addresses,
+            ];
             return ServerProcess.Start(Command.Program(interpreter, arguments));
         }
     }
@@ -71,6 +89,23 @@ internal sealed class DefaultClient : IAsyncDisposable
         return null;
     }
 
+    /// <summary>Lists the keys of a Redis Cluster. A script does so when it finds a request file.</summary>
+    public async Task<string[]> ScanAsync()
+    {
+        if (_library is ConnectionMultiplexer connection)
+        {
+            var primaries = connection.GetServers().Where(server => server is { IsConnected: true, IsReplica: false });
+            return await primaries
+                .ToAsyncEnumerable()
+                .SelectMany(server => server.KeysAsync())
+                .Select(key => key.ToString())
+                .ToArrayAsync();
+        }
+        await File.WriteAllTextAsync($"{LogFile}.scan", "");
+        await Polling.UntilAsync(() => !File.Exists($"{LogFile}.scan"), ToString);
+        return await File.ReadAllLinesAsync($"{LogFile}.keys");
+    }
+
     public override string ToString() => $"{ReadOperations().LastOrDefault()}\n{(_library as ServerProcess)?.LogTail}";
 
     public async ValueTask DisposeAsync()
@@ -89,12 +124,13 @@ internal sealed class DefaultClient : IAsyncDisposable
             fields[3]
         );
 
-    private async Task<IAsyncDisposable> StartStackExchangeAsync(SentinelDeployment deployment)
+    private async Task<IAsyncDisposable> StartStackExchangeAsync(ClientTarget target)
     {
         var options = ConfigurationOptions.Parse(
-            $"{string.Join(',', deployment.Sentinels)},serviceName=firecloud,ssl=true,user=app,password={deployment.Password}"
+            $"{string.Join(',', target.Addresses)},ssl=true,user=app,password={target.Password}"
         );
-        options.SslClientAuthenticationOptions = _ => deployment.CreateTlsOptions();
+        options.ServiceName = target.IsCluster ? null : "firecloud";
+        options.SslClientAuthenticationOptions = _ => target.Pki.CreateClientOptions();
         var connection = await ConnectionMultiplexer.ConnectAsync(options);
         var database = connection.GetDatabase();
         foreach (var counter in Counters)

@@ -48,10 +48,10 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
         await MeasureOutageAsync(library, isRedis: true, "blackout");
     }
 
-    private static List<long> GetValues(ClientOperation[] operations, string worker) =>
+    internal static List<long> GetValues(ClientOperation[] operations, string worker) =>
         [.. operations.Where(each => each.Worker == worker && each.Value > 0).Select(each => each.Value!.Value)];
 
-    private static long GetLongestPauseMs(ClientOperation[] operations) =>
+    internal static long GetLongestPauseMs(ClientOperation[] operations) =>
         operations
             .Where(each => each.Value is not null)
             .GroupBy(each => each.Worker, each => each.EndMs)
@@ -84,7 +84,7 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
     private async Task<ClientOperation[]> RunAsync(string library, bool isRedis, Func<SentinelDeployment, Task> maintain)
     {
         await using var deployment = await SentinelDeployment.StartAsync(isRedis);
-        await using var client = await DefaultClient.StartAsync(library, deployment);
+        await using var client = await DefaultClient.StartAsync(library, deployment.Target);
         await AssertRunsAsync(client);
         await maintain(deployment);
         await AssertRunsAsync(client);
@@ -102,7 +102,7 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
     private async Task<long?> MeasureOutageAsync(string library, bool isRedis, string fault)
     {
         await using var deployment = await SentinelDeployment.StartAsync(isRedis);
-        await using var client = await DefaultClient.StartAsync(library, deployment);
+        await using var client = await DefaultClient.StartAsync(library, deployment.Target);
         await AssertRunsAsync(client);
         await deployment.InjectAsync(fault);
         var outageMs = await client.MeasureRecoveryAsync(FailoverProbes.NowMs, MaxOutage);

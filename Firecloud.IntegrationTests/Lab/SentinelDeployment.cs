@@ -1,4 +1,3 @@
-using System.Net.Security;
 using Firecloud.Actors.Settings;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
@@ -31,11 +30,13 @@ internal sealed class SentinelDeployment : IAsyncDisposable
 
     public ProcessCluster Cluster => _cluster!;
 
-    public string CaFile => _pki.RootFile;
+    public ClientTarget Target => new(IsCluster: false, Sentinels, Password, _pki);
 
-    public string Password => _login.Password;
+    private string CaFile => _pki.RootFile;
 
-    public string[] Sentinels =>
+    private string Password => _login.Password;
+
+    private string[] Sentinels =>
         [.. Enumerable.Range(0, _cluster?.Count ?? RedisServers).Select(node => $"{_network.Address(node)}:{SentinelPort}")];
 
     public static async Task<SentinelDeployment> StartAsync(bool isRedis)
@@ -52,8 +53,6 @@ internal sealed class SentinelDeployment : IAsyncDisposable
             throw;
         }
     }
-
-    public SslClientAuthenticationOptions CreateTlsOptions() => _pki.CreateClientOptions();
 
     /// <inheritdoc cref="ClientFailoverTests.InjectAsync"/>
     public Task InjectAsync(string fault) => ClientFailoverTests.InjectAsync(fault, _network, _cluster?.Node(0) ?? _redis[0]);

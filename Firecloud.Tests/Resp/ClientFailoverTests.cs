@@ -57,6 +57,30 @@ public sealed class ClientFailoverTests
         Assert.Equal("+PONG", await returned.ExecuteAsync("PING"));
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Stopping_primary_redirects_its_cluster_clients_without_executing_their_commands()
+    {
+        await using var cluster = await Cluster.StartAsync(
+            "firecloud.resp { sentinel.listen = \"\", cluster.listen = \"127.0.0.1:0\" }"
+        );
+        var addresses = Array.ConvertAll(cluster.Servers, server => server.Resp!.ClusterAddress!);
+        await UntilAsync(() => cluster.Servers[0].Resp!.Topology!.IsPrimary);
+        await using RespTestClient client = await RespTestClient.ConnectAsync(addresses[0].Port);
+        var response = await client.ExecuteAsync("INCR", "foo");
+
+        var stopping = cluster.StopAsync(0);
+        var count = 0;
+        for (; response.StartsWith(':'); count++)
+            response = await client.ExecuteAsync("INCR", "foo");
+
+        Assert.Equal($"-MOVED 12182 {addresses[1]}", response);
+        Assert.Equal(
+            ["+OK", $"\"{count}\"", response, "+OK", response, "+OK"],
+            await client.PipelineAsync(["READONLY"], ["GET", "foo"], ["INCR", "foo"], ["READWRITE"], ["GET", "foo"], ["QUIT"])
+        );
+        await stopping;
+    }
+
     [Fact]
     public async Task Sentinel_names_the_primary_and_announces_its_successor()
     {
