@@ -28,6 +28,7 @@ internal enum Needs
     Promtool,
     Python,
     PythonRedis,
+    PythonRedisCluster,
     Redis,
     Script,
     Setsid,
@@ -88,6 +89,7 @@ internal static class Prerequisites
             Needs.Promtool => Find("promtool"),
             Needs.Python => Find("python3"),
             Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
+            Needs.PythonRedisCluster => Find("python3") ?? CheckPythonRedisVersion(),
             Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
             Needs.Script => CheckLinux() ?? Find("script"),
             Needs.Setsid => Find("setsid"),
@@ -105,6 +107,10 @@ internal static class Prerequisites
 
     // Debian's gcc package only recommends the headers of the C library.
     private static string? CheckCHeaders() => Run("gcc", "-fsyntax-only", "-include", "stdio.h", "-x", "c", "/dev/null");
+
+    // In cluster mode, the redis-py 4.3 of Debian 12 cannot reload the topology while its first startup node is down.
+    private static string? CheckPythonRedisVersion() =>
+        Run(SystemPython, "-c", "import redis; assert redis.VERSION >= (5,), 'Add redis-py 5 or later to PYTHONPATH.'");
 
     // In an unprivileged container, even root cannot mount a file system.
     private static string? CheckMount()

@@ -10,7 +10,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Runs Redis libraries together in cluster mode with their default settings. See docs/guides/redis-clients.md.</summary>
+/// <summary>Runs Redis libraries together in cluster mode with default settings. See docs/guides/redis-clients.md.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class ClusterClientTests(ITestOutputHelper output) : IAsyncLifetime
 {
@@ -31,7 +31,7 @@ public sealed class ClusterClientTests(ITestOutputHelper output) : IAsyncLifetim
 
     public Task DisposeAsync() => Task.WhenAll(_clients.Values.Select(client => client.DisposeAsync().AsTask()));
 
-    [ConditionalFact(Needs.PythonRedis, Needs.NpmPackages)]
+    [ConditionalFact(Needs.PythonRedisCluster, Needs.NpmPackages)]
     public async Task Libraries_keep_working_while_a_cell_is_added_and_removed_and_each_master_is_killed()
     {
         using var pki = new TestPki();

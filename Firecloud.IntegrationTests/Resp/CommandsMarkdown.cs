@@ -57,8 +57,8 @@ internal static class CommandsMarkdown
           SCAN and FLUSHALL neither see nor change them. A user's key prefixes also apply to lock names. See [Distributed locks](../guides/lock.md#lock-names).
         - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a string or an element of a
           [collection](redis-protocol.md#collections) can be up to 1 MiB long. The empty key is refused.
-        - **Redis Cluster clients need their own port.** Only the [Redis Cluster listener](redis-protocol.md#redis-cluster) has the
-          CLUSTER command and returns MOVED.
+        - **Redis Cluster clients need their own port.** Only the [Redis Cluster listener](redis-protocol.md#redis-cluster) has
+          the CLUSTER command and returns MOVED.
 
         """;
 

@@ -68,11 +68,13 @@ public sealed class ClientFailoverTests
         await using RespTestClient client = await RespTestClient.ConnectAsync(addresses[0].Port);
         var response = await client.ExecuteAsync("INCR", "foo");
 
+        var clock = Stopwatch.StartNew();
         var stopping = cluster.StopAsync(0);
         var count = 0;
         for (; response.StartsWith(':'); count++)
             response = await client.ExecuteAsync("INCR", "foo");
 
+        Assert.True(clock.ElapsedMilliseconds >= 400, "The primary did not pause.");
         Assert.Equal($"-MOVED 12182 {addresses[1]}", response);
         Assert.Equal(
             ["+OK", $"\"{count}\"", response, "+OK", response, "+OK"],

@@ -75,8 +75,8 @@ public sealed class ClusterListenerTests
     [Fact]
     public async Task Shard_channels_are_separate_from_channels_and_limited_to_the_prefixes_of_the_user()
     {
-        var users =
-            $"firecloud.security.users = [\"app {ScriptServerFixture.Hash} write app:\", \"all {ScriptServerFixture.Hash} read\"]";
+        var hash = ScriptServerFixture.Hash;
+        var users = $"firecloud.security.users = [\"app {hash} write app:\", \"all {hash} read\"]";
         await using var cluster = await InProcessCluster.StartWithRespAsync("", users, [1]);
         await using RespTestClient publisher = await cluster.ConnectAsync(),
             sharded = await cluster.ConnectAsync(),

@@ -374,7 +374,8 @@ internal sealed class RespConnection : IClientContext
                     ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call))
                     ?? RejectInOutage(call.Spec);
                 if (call.Rejection is null)
-                    call.Rejection = redirect = redirects?.GetError(call.Spec, arguments, Session.Watched is not null);
+                    redirect = redirects?.GetError(call.Spec, arguments, Session.Watched is not null);
+                call.Rejection ??= redirect;
                 CommandTracking.RecordReads(call);
             }
             // An earlier write with an unknown outcome must not take effect after the client has continued at another node.

@@ -139,7 +139,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     }
 
     /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
-    /// <remarks>Redis Cluster clients send the range commands of Redis to every primary, and combine the results.</remarks>
+    /// <remarks>Redis Cluster clients send the standard range commands to every primary, and combine the results.</remarks>
     public UserRanges CreateRanges(CancellationToken stop) =>
         new(Server.Node, Session.User!, stop, Account.Flow)
         {

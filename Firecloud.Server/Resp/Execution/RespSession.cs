@@ -111,7 +111,8 @@ internal sealed class RespSession(TimeProvider time)
         string.Create(
             CultureInfo.InvariantCulture,
             $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
-                + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount - pushes.ShardChannelCount} "
+                + $"flags={FormatFlags(pushes)} db=0 "
+                + $"sub={pushes.SubscriptionCount - pushes.PatternCount - pushes.ShardChannelCount} "
                 + $"psub={pushes.PatternCount} ssub={pushes.ShardChannelCount} "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );

@@ -39,7 +39,7 @@ internal static class PublishCommands
         },
         new("PUBSUB", -2, CommandFlags.None)
         {
-            Syntax = "CHANNELS [pattern] | NUMSUB [channel …] | NUMPAT | SHARDCHANNELS [pattern] | SHARDNUMSUB [shardchannel …]",
+            Syntax = "CHANNELS [pattern] | NUMSUB [channel …] | NUMPAT | SHARDCHANNELS [pattern] | SHARDNUMSUB [channel …]",
             Group = "pubsub",
             Since = "2.8.0",
             Subcommands = ["CHANNELS", "NUMSUB", "NUMPAT", "SHARDCHANNELS", "SHARDNUMSUB"],

@@ -36,7 +36,8 @@ internal static class ServerCommands
             Differences =
                 "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
-                + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). `INFO keyspace` returns the counters of the replicas, which are "
+                + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
+                + "`INFO keyspace` returns the counters of the replicas, which are "
                 + "estimates during writes and shard moves. `avg_ttl` is always 0.",
             Run = RespInfo.RunAsync,
         },
