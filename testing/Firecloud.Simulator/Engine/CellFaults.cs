@@ -18,7 +18,8 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
     private SimNode? _puller; // The node whose reads from a move's source cell (pulls) are delayed.
     private long _pullsHeldUntilMs;
 
-    public bool MissesConfigurations(SimNode node) => _missesUntilMs[node.Id] > simulation.NowMs;
+    public bool MissesConfiguration(SimNode node, ConfigurationRecord record) =>
+        _missesUntilMs[node.Id] > simulation.NowMs && !(options.DeliversLogPause && record.Configuration.Placement.IsLogPaused);
 
     /// <summary>
     /// Returns true if an isolated endpoint must stay unaware of its isolation, so that it keeps acting as shard owner.

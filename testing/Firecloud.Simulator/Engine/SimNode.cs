@@ -310,7 +310,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         switch (message)
         {
             case ConfigurationUpdate update:
-                if (simulation.Cells?.Faults.MissesConfigurations(this) != true)
+                if (simulation.Cells?.Faults.MissesConfiguration(this, update.Record) != true)
                     InstallConfiguration(update.Record);
                 return;
             case ConfigurationUpdateRequest query:

@@ -37,6 +37,9 @@ internal enum FailureKind
     /// <summary>An internal assertion in the production code failed.</summary>
     AssertionFailed,
 
+    /// <summary>The simulator could not continue, for example because the run exceeded its event limit.</summary>
+    Aborted,
+
     /// <summary>A cluster-wide state invariant was violated, although the results that clients received may be correct.</summary>
     StateInvariantViolated,
 
@@ -78,10 +81,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     public bool ClientsDetectMutant => DetectsMutant && Failure != FailureKind.StateInvariantViolated;
 
     /// <summary>Evaluates a completed simulation run for safety and liveness violations.</summary>
-    public static SimResult Evaluate(Simulation simulation, string? assertionFailure, bool healed)
+    public static SimResult Evaluate(Simulation simulation, bool healed)
     {
-        if (assertionFailure is not null)
-            return new SimResult(simulation, FailureKind.AssertionFailed, assertionFailure);
         var operations = simulation.Workload.Operations.Concat(simulation.Ranges?.Reads ?? []);
         var result = Evaluate(simulation, [.. simulation.Cells?.Losses.SelectLinearizable(operations) ?? operations]);
         if (simulation.Ranges?.Violation is { } rangeError)

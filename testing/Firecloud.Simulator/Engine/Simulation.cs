@@ -177,7 +177,6 @@ internal sealed partial class Simulation
 
     public SimResult Run()
     {
-        string? violation = null;
         _maxEvents = Cells is null ? MaxEvents : MaxEventsWithMoves;
         try
         {
@@ -191,9 +190,10 @@ internal sealed partial class Simulation
         }
         catch (Exception e) when (e is InvariantViolationException or InvalidOperationException or MalformedBytesException)
         {
-            violation = e.ToString();
+            var isAssertion = e is InvariantViolationException or MalformedBytesException;
+            return new SimResult(this, isAssertion ? FailureKind.AssertionFailed : FailureKind.Aborted, e.ToString());
         }
-        return SimResult.Evaluate(this, violation, _healedAtMs >= 0);
+        return SimResult.Evaluate(this, _healedAtMs >= 0);
     }
 
     /// <summary>Processes events until the condition holds or no event is left.</summary>

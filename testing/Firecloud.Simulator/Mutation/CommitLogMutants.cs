@@ -94,7 +94,16 @@ internal static class CommitLogMutants
         Create(
             "BlindWriteBeforeOpen",
             "An owner executes a blind write before it has replayed the log.",
-            new Patch("if ([|IsOpen|]) Execute(new PendingOperation", "IsOpen || request.Operation.IsBlind"),
+            new Patch(
+                "[||]if (IsOpen) Execute(new PendingOperation",
+                """
+                if (!IsOpen && request.Operation.IsBlind && isFirstAttempt)
+                {
+                    AcceptBlind(_keys.GetOrAdd(request.Key), new PendingOperation(request, origin, isFirstAttempt));
+                    return;
+                }
+                """
+            ),
             "Blind_write_waits_until_its_shard_is_open"
         ),
         Create(

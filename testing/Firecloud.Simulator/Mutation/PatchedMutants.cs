@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Options;
 
@@ -401,7 +402,10 @@ all = [];
             "A backup saves the old value of a key that a committed transaction has locked.",
             BackupSwarms.Groups,
             new Patch("[|FindCommit(decider) is { Leader: null }|]", "false")
-        ),
+        ) with
+        {
+            PreferredMode = CommitMode.ReplicatedLocks,
+        },
         Create(
             "SnapshotPrefersSource",
             "A backup prefers the record in the source of a move.",

@@ -49,6 +49,12 @@ internal sealed record CellOptions
     public double LateEpochRate { get; init; }
 
     /// <summary>
+    /// Gets a value indicating whether late nodes still learn of the pause of the commit log. A quorum can miss a seal only if it
+    /// has installed the preceding pause.
+    /// </summary>
+    public bool DeliversLogPause { get; init; }
+
+    /// <summary>
     /// Gets a value indicating whether one member of cell 0 misses all configuration updates until a shard has moved to another
     /// cell and back.
     /// </summary>
@@ -85,7 +91,7 @@ internal sealed record CellOptions
     public override string ToString() =>
         $"\n  cells={string.Join('/', Votes.Select(v => string.Join(',', v)))} spares={Spares} firstEpoch={MaxFirstEpoch} "
         + $"adds={AddsCells} spread={StartsSpread} drains={DrainsLastCell} losses={Losses} "
-        + $"moves={Moves}/{MeanCommandIntervalMs} ms "
+        + $"moves={Moves}/{MeanCommandIntervalMs} ms deliversPause={DeliversLogPause} "
         + $"poll={PollIntervalMs} minMove={MinMoveDurationMs} lateEpochs={LateEpochRate} missesDeparture={MissesDeparture} "
         + $"lateReplies={LateReplyRate} latePulls={LatePullRate} lateRanges={LateRangeRate} "
         + $"lateIngests={LateIngestRate} lateAccepts={LateAcceptRate}";

@@ -47,9 +47,16 @@ internal static class MoveSwarms
         Create("move-late-epochs", (options, cells, r) =>
             WithFewFaults(options, r) with
             {
+                Operations = 24,
                 Weights = [4, 3, 1, 1, 0, 1, 0, 1],
                 Proposer = options.Proposer with { BlindWriteDelayMs = 0 },
-                Cells = cells with { Votes = [Three, r.Pick(One, One, Three)], StartsSpread = false, LateEpochRate = 0.5 },
+                Cells = cells with
+                {
+                    Votes = [Three, r.Pick(One, One, Three)],
+                    StartsSpread = false,
+                    LateEpochRate = 0.7,
+                    DeliversLogPause = true,
+                },
             }
         );
 

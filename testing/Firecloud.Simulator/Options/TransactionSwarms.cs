@@ -161,12 +161,7 @@ internal static class TransactionSwarms
                 RangeReadRate = 0.2,
                 SnapshotRate = r.Pick(0, 0.1),
                 PreferredMode = CommitMode.Log,
-                Proposer = options.Proposer with
-                {
-                    MaxInFlightCalls = 10_000,
-                    MaxCachedKeys = 1000,
-                    TombstonePurgeDelayMs = 0,
-                },
+                Proposer = options.Proposer with { MaxInFlightCalls = 10_000, MaxCachedKeys = 1000, TombstonePurgeDelayMs = 0 },
             }
         )
         {

@@ -25,6 +25,7 @@ internal static partial class Scripts
             ["GetJoinsEarlierConfirm"] = GetJoinsAnOldConfirm,
             ["ExecuteBelowFloor"] = AttemptBelowItsFloor,
             ["KeepBallotAcrossEpochs"] = BallotFromEarlierEpoch,
+            ["RecoverAcrossEpochs"] = RecoveryFromEarlierQuorum,
             ["GetReturnsUnchosenWrite"] = GetOfAWriteInFlight,
             ["RetryDoesNotRecordFailedCondition"] = FailedConditionOnRetry,
             ["CountDuplicateResponses"] = DuplicateResponse,
@@ -171,9 +172,8 @@ internal static partial class Scripts
         s.Call(2, GetAndPut(303));
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To is 0 or 2) || (p.IsResponse() && p.To == 2));
         s.Drop(_ => true);
-        var thirdConfiguration = new Configuration(s.Simulation.Configuration.Members, new Votes([1, 2, 1, 1]), 1, epoch: 3);
         for (var node = 0; node < 4; node++)
-            s.At(node).InstallConfiguration(new ConfigurationRecord(thirdConfiguration), keepsCoordinator: node == 2);
+            s.At(node).InstallConfiguration(CreateThirdEpoch(s), keepsCoordinator: node == 2);
         s.Deliver(p => p.Message is ReplicaConfigurationInstalled);
         s.Call(3, GetAndPut(404));
         s.Deliver(p => p.IsBetween(1, 3) || p.To == 4);
@@ -186,6 +186,28 @@ internal static partial class Scripts
         s.Read(0);
         s.DeliverAll();
     }
+
+    // Nodes 1 and 3 choose a write in epoch 3. Node 1 then loses its state and restarts in epoch 1. It must not recover from
+    // nodes 0 and 2, which lack the write and form a quorum only in epoch 1.
+    private static void RecoveryFromEarlierQuorum(Script s)
+    {
+        s.Call(3, GetAndPut(101));
+        s.DeliverAll();
+        for (var node = 0; node < 4; node++)
+            s.At(node).InstallConfiguration(CreateThirdEpoch(s), keepsCoordinator: false);
+        s.DeliverAll();
+        TakeOver(s, 3, operation: GetAndPut(202), nodes: [1, 3]);
+        s.Drop(_ => true);
+        s.At(1).LoseState();
+        s.Deliver(p => p.IsRecoveryMessage() && p.IsBetween(0, 1, 2));
+        s.At(1).InstallConfiguration(CreateThirdEpoch(s), keepsCoordinator: false);
+        s.Deliver(p => p.Message is ReplicaConfigurationInstalled);
+        TakeOver(s, 2, operation: Operation.Get, nodes: [1, 2]);
+        s.DeliverAll();
+    }
+
+    private static ConfigurationRecord CreateThirdEpoch(Script s) =>
+        new(new Configuration(s.Simulation.Configuration.Members, new Votes([1, 2, 1, 1]), 1, epoch: 3));
 
     private static Operation Put(int value) => Operation.Put(ToBytes(value));
 
