@@ -328,7 +328,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         return stored;
     }
 
-    // The write needs an open shard of the paused epoch, so its success proves that the commit log is empty.
+    // The write needs an owner of the paused epoch, which accepts it only when the commit log is empty.
     private void CommitSeal(
         ConfigurationRecord paused,
         RecordVersion version,

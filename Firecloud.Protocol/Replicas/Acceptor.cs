@@ -176,7 +176,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     private ReplicaResponseItem Read(in ReplicaItem item, int from)
     {
         var stored = store.Get(item.Shard, item.Key);
-        if (Marks?.IsMarked(item.Key, stored.Record) == true)
+        // A mark in a sealed shard stems from an outdated log slot, and a pull has no owner to turn to.
+        if (Marks?.IsMarked(item.Key, stored.Record) == true && Placement?.GetRole(item.Shard) != ShardRole.Exporting)
             return new ReplicaResponseItem(ReplicaStatus.Marked, item.CallId);
         var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes && Placement?.GetRole(item.Shard) != ShardRole.Exporting;
         return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);

@@ -4,6 +4,7 @@
 // The class reacts to no response. The coordinator calls Advance after each batch of inputs, which examines the calls in flight.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -49,6 +50,17 @@ internal sealed class CommitLog(ProposerContext context)
     private bool HasWaiting => _waiting.Count + _waitingLarge.Count > 0;
 
     public ShardOwner GetOwner(Key key) => context.GetOwner(key.Shard(context.Configuration.Shards));
+
+    /// <summary>
+    /// Returns true if a request would seal shards before the log is empty. No other request waits for that, because a full or
+    /// superseded store cannot complete the replay.
+    /// </summary>
+    public bool IsEarlySeal(Request request) =>
+        Placement.IsLogPaused
+        && request.Key == ConfigurationRecord.Key
+        && request.Operation.Value is { } value
+        && ConfigurationCodec.Decode(value).Configuration.Placement is { IsExporting: true, IsLogPaused: false }
+        && !IsEmpty;
 
     /// <summary>Starts to read the slots under a new log ballot.</summary>
     public void Load()

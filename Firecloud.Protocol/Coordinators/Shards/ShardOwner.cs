@@ -436,6 +436,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
         else if (operation.Kind == OperationKind.Lock)
             Transactions.Lock(state, pendingOperation);
+        else if (context.Log.IsEarlySeal(request))
+            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Busy));
         else
             ExecuteWrite(state, pendingOperation, confirmed);
     }

@@ -16,7 +16,7 @@ internal enum ShardState
     /// <summary>The coordinator waits for a quorum to confirm the log ballot, and for the log writes in flight.</summary>
     ConfirmingLog,
 
-    /// <summary>The logged writes are being applied. If the log is paused, the shard waits until it is empty.</summary>
+    /// <summary>The logged writes are being applied.</summary>
     Replaying,
 
     /// <summary>The shard executes requests.</summary>
@@ -84,9 +84,6 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
                 log.Replay(opening.Owner);
             }
         }
-        // A seal writes the configuration key, so the log is empty by then. A suspended cell seals nothing.
-        if (log.Placement is { IsLogPaused: true, IsSuspended: false } && !log.IsEmpty)
-            return;
         foreach (var opening in _openings.FindAll(opening => opening.Owner.State == ShardState.Replaying))
             opening.Owner.Open();
         _openings.RemoveAll(opening => opening.Owner.IsOpen);

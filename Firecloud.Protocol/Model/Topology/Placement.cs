@@ -101,10 +101,7 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets a value indicating whether the cluster may ever have had another cell. If not, no shard has moved.</summary>
     public bool HasOtherCells => Cell != 0 || Map.Cells.Count > 1 || IsSuspended;
 
-    /// <summary>
-    /// Gets a value indicating whether the commit log is paused so that shards can be sealed. No shard opens in such an epoch
-    /// until the log is empty.
-    /// </summary>
+    /// <summary>Gets a value indicating whether the commit log takes no commits, so that shards can be sealed.</summary>
     public bool IsLogPaused { get; init; }
 
     /// <summary>

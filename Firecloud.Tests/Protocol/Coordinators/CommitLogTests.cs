@@ -8,6 +8,7 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cells;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -317,7 +318,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Cell_serves_nothing_until_its_log_is_empty_in_a_paused_epoch()
+    public void Only_the_seal_waits_until_a_paused_log_is_empty()
     {
         _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
         _owner.DeliverLog(0, 1);
@@ -328,12 +329,45 @@ public sealed class CommitLogTests
         next.TakeLog();
 
         var peek = next.Send(B, TransactionStep.CreatePeek(1, isSpeculative: true));
+        var record = SampleMaps.CreateSealedMap().ToRecord(0, epoch: 5);
+        var seal = Operation.CompareAndSet(RecordVersion.None, ConfigurationCodec.Encode(record));
+        var earlySeal = next.Send(ConfigurationRecord.Key, seal);
         next.DeliverAll(item => item.Key != A);
-        Assert.Null(next.ReplyTo(peek));
+        Assert.True(next.ReplyTo(peek) is { Status: ReplyStatus.Done, IsSpeculative: false });
+        Assert.Equal(ReplyStatus.Busy, next.ReplyTo(earlySeal)?.Status);
         next.DeliverAll();
 
-        Assert.False(next.ReplyTo(peek)!.IsSpeculative);
         Assert.Equal("new", Make.Text(_replicas.Stores[0].Get(1, A).Record.Value));
+        Assert.True(next.Run(ConfigurationRecord.Key, seal) is { Status: ReplyStatus.Done, Outcome: Outcome.Applied });
+    }
+
+    [Fact]
+    public void Suspended_cell_keeps_its_log_until_it_is_active()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(0, 1);
+        var active = _replicas.Configuration;
+        var suspended = new Node(_replicas, 1, active.WithPlacement(active.Placement with { Status = PlacementStatus.Merging }));
+
+        suspended.TakeLog();
+        suspended.Settle();
+
+        Assert.Equal("old", Make.Text(_replicas.Stores[0].Get(1, A).Record.Value));
+        Assert.Equal("new", TakeOver(2).Get(A));
+    }
+
+    [Fact]
+    public void Replica_ignores_the_marks_of_a_sealed_shard()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        _owner.DeliverLog(3);
+        _replicas.Acceptors[3] = new Acceptor(_replicas.Stores[3], 3, _replicas.Configuration.Epoch)
+        {
+            Placement = new Placement(0, SampleMaps.CreateMap(shards: Shards).Seal([1], target: 1, epoch: 5)),
+            Marks = _replicas.Acceptors[3].Marks,
+        };
+
+        Assert.Equal(ReplyStatus.Done, new Node(_replicas, 2).Read(A, [3, 2, 1]).Status);
     }
 
     private static Key FindKey(int shard) =>

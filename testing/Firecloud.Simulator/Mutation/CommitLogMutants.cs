@@ -148,15 +148,6 @@ internal static class CommitLogMutants
             new Patch("[|log.Add((key, record));|]", ""),
             "Snapshot_replays_the_commit_log"
         ),
-        Create(
-            "MoveBeforeLogIsEmpty",
-            "A cell can seal a shard while the log has writes.",
-            new Patch("&& [|!log.IsEmpty|]", "false"),
-            "Cell_serves_nothing_until_its_log_is_empty_in_a_paused_epoch"
-        ) with
-        {
-            PreferredSwarm = TransactionSwarms.EndOfLog,
-        },
     ];
 
     private static Mutant Create(string name, string description, Patch patch, string unitTest) =>
