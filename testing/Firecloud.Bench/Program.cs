@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
 using Firecloud.Bench.Bulk;
+using Firecloud.Bench.Cells;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Latency;
 using Firecloud.Bench.Locks;

@@ -13,9 +13,6 @@ internal readonly record struct Measurement(double PerSecond, double P50, double
     /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
 
-    /// <summary>Gets the CPU time of the busiest server per call, in microseconds.</summary>
-    public double BusiestCpu { get; init; }
-
     /// <summary>Gets the number of calls per second that an open loop really started, or 0 for a closed loop.</summary>
     public double OfferedPerSecond { get; init; }
 }
@@ -62,7 +59,6 @@ internal static class LoadRun
         )
         {
             GetP99 = Percentile(window.ReadLatencies(), 99),
-            BusiestCpu = 1e6 * servers.DefaultIfEmpty().Max() / count,
             OfferedPerSecond = offered,
         };
     }

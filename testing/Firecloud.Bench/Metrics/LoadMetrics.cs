@@ -9,7 +9,6 @@ internal static class LoadMetrics
     public const string P50 = "median latency, ms";
     public const string GetP99 = "p99 get latency, ms";
     public const string ServerCpu = "CPU per call of all servers, µs";
-    public const string BusiestCpu = "CPU per call of the busiest server, µs";
     public const string ClientCpu = "CPU per call of the client, µs";
     public const string ServerMemory = "memory of all servers, MiB";
 
@@ -60,7 +59,6 @@ internal static class LoadMetrics
             [P50] = run.P50 / 1000,
             [GetP99] = run.GetP99 / 1000,
             [ServerCpu] = run.Cpu,
-            [BusiestCpu] = run.BusiestCpu,
             [ClientCpu] = run.ClientCpu,
             [ServerMemory] = store.Servers.Sum(server => server.ResidentBytes) >> 20,
         };

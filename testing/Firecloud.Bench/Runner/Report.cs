@@ -22,6 +22,8 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
     /// <summary>Gets a description of the benchmark conditions: the command, the Git commit and the machine.</summary>
     public string Conditions => conditions;
 
+    public IReadOnlyList<Row> Rows => rows;
+
     public bool HasPassed => !rows.Any(row => Judge(row) is Verdict.Missed or Verdict.Invalid);
 
     public string Summary =>
@@ -92,7 +94,7 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
     }
 
     // The machine's speed varies from minute to minute, so a ratio is calculated within each round.
-    private Spread? Evaluate(Row row)
+    public Spread? Evaluate(Row row)
     {
         if (row.Reference is null)
             return Summarize(row.Measured);

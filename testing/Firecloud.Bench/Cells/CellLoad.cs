@@ -1,0 +1,136 @@
+using System.Diagnostics;
+using Firecloud.Bench.Runner;
+using Firecloud.Client;
+using Firecloud.TestSupport.Clients;
+using static Firecloud.Bench.Metrics.CommandLoad;
+
+namespace Firecloud.Bench.Cells;
+
+/// <summary>A closed loop with the same number of callers for each cell.</summary>
+/// <param name="Id">The ID of the load's report rows.</param>
+/// <param name="Client">The display name of the kind of client.</param>
+/// <param name="Title">The description of a request.</param>
+/// <param name="MinGain">The target for the capacity of two cells relative to one, or null if there is none.</param>
+/// <param name="SendAsync">A function that sends one request and returns its error, or null if it has succeeded.</param>
+internal sealed record CellLoad(
+    string Id,
+    string Client,
+    string Title,
+    double? MinGain,
+    Func<CellCaller, Task<string?>> SendAsync
+)
+{
+    public const string Capacity = "per CPU second of the busiest node";
+
+    private const int Depth = 16;
+    private const double MinSingleKeyGain = 1.6;
+    private const double MinMultiKeyGain = 1.4;
+
+    public static IReadOnlyList<CellLoad> All { get; } =
+    [
+        ForCluster("get", "`GET`", MinSingleKeyGain, keys => Single("GET", Pick(keys))),
+        ForCluster("put", "`SET`", MinSingleKeyGain, keys => CreateSets(keys, 1)),
+        ForCluster("transaction", "`EXEC` of two `SET`s with one hash tag", MinMultiKeyGain, keys => CreateExec(Pick(keys))),
+        ForCluster("pipeline", $"Pipeline of {Depth} `SET`s to one cell", MinMultiKeyGain, keys => CreateSets(keys, Depth)),
+        ForLibrary("get", "Get", MinSingleKeyGain, caller => caller.Library.GetAsync(Pick(caller.Keys))),
+        ForLibrary("cell-get", "Get, each caller in one cell", MinSingleKeyGain, c => c.Library.GetAsync(Pick(c.CellKeys))),
+        ForLibrary("put", "Put", MinSingleKeyGain, caller => caller.Library.PutAsync(Pick(caller.Keys), Value)),
+        ForLibrary("transaction", "Transaction of two puts with one hash tag", MinMultiKeyGain, TransactAsync),
+        ForLibrary("pipeline", $"Batch of {Depth} puts", MinMultiKeyGain, PutBatchAsync),
+        ForStandalone("put", "`SET`", keys => CreateSets(keys, 1)),
+        ForStandalone("transaction", "`MSET` of two unrelated keys", keys =>
+            Single("MSET", Pick(keys), Value, Pick(keys), Value)
+        ),
+        ForStandalone("pipeline", $"Pipeline of {Depth} `SET`s", keys => CreateSets(keys, Depth)),
+    ];
+
+    public async Task<Sample> MeasureAsync(GrowingCluster cluster, TimeSpan time)
+    {
+        var done = 0;
+        var failed = 0;
+        // The lead-in keeps the background work of the previous load out of the measurement.
+        await RunAsync(time / 10);
+        done = 0;
+        var start = Stopwatch.GetTimestamp();
+        var cores = await cluster.MeasureCoresAsync(() => RunAsync(time));
+        var rate = done / Stopwatch.GetElapsedTime(start).TotalSeconds;
+        var busiest = Enumerable.Range(0, cores.Length).MaxBy(node => cores[node] - cluster.IdleCores[node]);
+        return new Sample
+        {
+            [Capacity] = rate / (cores[busiest] - cluster.IdleCores[busiest]),
+            [Sample.PerSecond] = rate,
+            ["cores"] = cores[busiest],
+            ["idle cores"] = cluster.IdleCores[busiest],
+            [Sample.Failures] = failed,
+        };
+
+        Task RunAsync(TimeSpan duration)
+        {
+            var clock = Stopwatch.StartNew();
+            return Task.WhenAll(cluster.Callers.Select(RepeatAsync));
+
+            async Task RepeatAsync(CellCaller caller)
+            {
+                while (clock.Elapsed < duration)
+                {
+                    if (await SendAsync(caller) is not { } error)
+                        Interlocked.Increment(ref done);
+                    else if (Interlocked.Increment(ref failed) == 1)
+                        await Console.Error.WriteLineAsync($"{Id} failed: {error}");
+                }
+            }
+        }
+    }
+
+    private static CellLoad ForCluster(string id, string title, double minGain, Func<string[], string[][]> create) =>
+        new($"cluster-{id}", "Redis Cluster", title, minGain, caller => PipelineAsync(caller.Routed, create(caller.CellKeys)));
+
+    private static CellLoad ForStandalone(string id, string title, Func<string[], string[][]> create) =>
+        new($"standalone-{id}", "Standalone Redis", title, null, caller => PipelineAsync(caller.Standalone, create(caller.Keys)));
+
+    private static CellLoad ForLibrary(string id, string title, double minGain, Func<CellCaller, Task> send) =>
+        new($"dotnet-{id}", ".NET", title, minGain, async caller =>
+        {
+            try
+            {
+                await send(caller);
+                return null;
+            }
+            catch (FirecloudException e)
+            {
+                return e.Message;
+            }
+        });
+
+    private static async Task<string?> PipelineAsync(RespClient client, string[][] commands) =>
+        Array.Find(await client.PipelineAsync(commands, CancellationToken.None), r => r.IsError || r.IsNull)?.ToString();
+
+    private static string[][] Single(params string[] command) => [command];
+
+    private static Task PutBatchAsync(CellCaller caller) =>
+        GrowingCluster.PutAsync(caller.Library, Random.Shared.GetItems(caller.Keys, Depth).Distinct());
+
+    private static Task TransactAsync(CellCaller caller)
+    {
+        var key = Pick(caller.Keys);
+        return caller.Library.TransactAsync(transaction =>
+        {
+            transaction.Put(key, Value);
+            transaction.Put(GrowingCluster.GetRelatedKey(key), Value);
+            return Task.CompletedTask;
+        });
+    }
+
+    private static string[][] CreateExec(string key) =>
+        [
+            ["MULTI"],
+            ["SET", key, Value],
+            ["SET", GrowingCluster.GetRelatedKey(key), Value],
+            ["EXEC"],
+        ];
+
+    private static string[][] CreateSets(string[] keys, int count) =>
+        Array.ConvertAll(Random.Shared.GetItems(keys, count), key => new[] { "SET", key, Value });
+
+    private static string Pick(string[] keys) => keys[Random.Shared.Next(keys.Length)];
+}
