@@ -1,5 +1,4 @@
 using Firecloud.Actors.Settings;
-using Firecloud.Client;
 using Firecloud.Lab.Stores;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
