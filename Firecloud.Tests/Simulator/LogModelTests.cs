@@ -6,7 +6,9 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class LogModelTests
 {
-    public static TheoryData<string> Mutants => [.. Enum.GetNames<LogMutant>().Skip(1)];
+    public static TheoryData<string> Mutants => [.. Enum.GetNames<LogMutant>()[1..(int)LogMutant.SealWithoutPause]];
+
+    public static TheoryData<string> MoveMutants => [.. Enum.GetNames<LogMutant>()[(int)LogMutant.SealWithoutPause..]];
 
     [Fact, Trait("Category", "Extended")]
     public void ModelChecker_finds_no_violation_in_the_commit_log() => AssertOutcome(SearchOutcome.Exhausted, 3, LogMutant.None);
@@ -19,9 +21,17 @@ public sealed class LogModelTests
     public void ModelChecker_finds_a_violation_when_a_rule_of_the_commit_log_is_disabled(string mutant) =>
         AssertOutcome(SearchOutcome.Violation, 3, Enum.Parse<LogMutant>(mutant));
 
-    private static void AssertOutcome(SearchOutcome expected, int maxBallot, LogMutant mutant)
+    [Fact, Trait("Category", "Extended")]
+    public void ModelChecker_finds_no_violation_when_a_logged_key_moves() =>
+        AssertOutcome(SearchOutcome.Exhausted, 3, LogMutant.None, hasMove: true);
+
+    [Theory, MemberData(nameof(MoveMutants)), Trait("Category", "Extended")]
+    public void ModelChecker_finds_a_violation_when_a_rule_of_the_pause_is_disabled(string mutant) =>
+        AssertOutcome(SearchOutcome.Violation, 2, Enum.Parse<LogMutant>(mutant), hasMove: true);
+
+    private static void AssertOutcome(SearchOutcome expected, int maxBallot, LogMutant mutant, bool hasMove = false)
     {
-        var search = new StateSpaceSearch(new LogStateSpace(maxBallot, mutant), new SearchLimits { Threads = 1 });
+        var search = new StateSpaceSearch(new LogStateSpace(maxBallot, mutant, hasMove), new SearchLimits { Threads = 1 });
         var result = search.Run();
         Assert.True(
             result.Outcome == expected,

@@ -14,6 +14,7 @@ internal static class ModelCheckerProgram
                scripts/sim.sh --model-check NAME …            check scopes defined in ModelChecker/Scopes.cs; 'large' selects all slow scopes
                scripts/sim.sh --model-check moves             check the move of a shard; 'large-moves' or the names in HandOverScope.cs select other scopes
                scripts/sim.sh --model-check log               check the commit log with three ballots; 'large-log' has four
+               scripts/sim.sh --model-check log-move          check the commit log and the move of a shard with three ballots
                scripts/sim.sh --model-check --calls … …       check a custom scope, defined by these options:
         """;
 
@@ -54,9 +55,11 @@ internal static class ModelCheckerProgram
             }
             if (names.Count > 0 && flags.Count > 0)
                 throw new ArgumentException($"Option {flags[0]} defines a custom scope and cannot be combined with scope names.");
-            if (names is ["log" or "large-log"])
+            if (names is ["log" or "large-log" or "log-move"])
             {
-                var space = new LogStateSpace(names[0] == "log" ? 3 : 4, Enum.Parse<LogMutant>(mutant ?? nameof(LogMutant.None)));
+                var maxBallot = names[0] == "large-log" ? 4 : 3;
+                var hasMove = names[0] == "log-move";
+                var space = new LogStateSpace(maxBallot, Enum.Parse<LogMutant>(mutant ?? nameof(LogMutant.None)), hasMove);
                 return CheckScope(names[0], space, limits);
             }
             if (HandOverScope.Resolve(names) is { } moves)

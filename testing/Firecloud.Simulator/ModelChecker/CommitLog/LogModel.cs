@@ -3,6 +3,9 @@
 //
 // One transaction reads and writes both keys, one blind write changes the first key, and there are any number of gets. Each can
 // run at any owner. Owners take over or take a new ballot for one shard at any time, and deposed ones keep running.
+//
+// The first key can also move to another cell. An epoch is a range of ballots, and the target is a single register, which the
+// hand-over model justifies.
 using System.Numerics;
 
 namespace Firecloud.Simulator.ModelChecker.CommitLog;
@@ -21,13 +24,17 @@ internal enum LogMutant
     BlindWriteBeforeOpen,
     NoReplay,
     ReplayOverLaterWrite,
+    SealWithoutPause,
+    PauseWithoutEpoch,
+    SealBeforeLogIsEmpty,
 }
 
 /// <summary>Generates the successors of a <see cref="LogState"/>, and checks that all results are strictly serializable.</summary>
 /// <param name="maxBallot">The highest ballot, up to 7. The first owner has ballot 1.</param>
 /// <param name="mutant">The rule to disable.</param>
+/// <param name="hasMove">True if the first key can move to another cell.</param>
 /// <param name="onSuccessor">A callback that runs while a successor is the current state.</param>
-internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel> onSuccessor) : IExplorer
+internal sealed class LogModel(int maxBallot, LogMutant mutant, bool hasMove, Action<LogModel> onSuccessor) : IExplorer
 {
     private const int Log = 2;
 
@@ -93,7 +100,11 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         _before = state;
         _after = state;
         StepIndex = 0;
-        TakeOver();
+        TakeOver(pausesLog: false);
+        if (hasMove && state.PausedBallot == 0)
+            TakeOver(pausesLog: true);
+        Pull();
+        GetAtTarget();
         Apply();
         for (var register = 0; register <= Log; register++)
             Choose(register);
@@ -102,6 +113,7 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
             Commit(owner);
             Put(owner);
             Clear(owner);
+            Seal(owner);
             for (var register = 0; register <= Log; register++)
                 Prepare(owner, register);
             for (var key = 0; key < Log; key++)
@@ -113,7 +125,7 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         }
     }
 
-    private void TakeOver()
+    private void TakeOver(bool pausesLog)
     {
         if (_after.LastBallot == maxBallot || _after.Owners == LogState.MaxOwners)
             return;
@@ -121,8 +133,58 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
         _after.LastBallot++;
         for (var register = 0; register <= Log; register++)
             _after.GetView(owner, register).Ballot = _after.LastBallot;
-        Emit("take over", owner, Log);
+        if (pausesLog)
+            _after.PausedBallot = _after.LastBallot;
+        Emit(pausesLog ? "take over in the paused epoch" : "take over", owner, Log);
     }
+
+    // The seal may take effect at any later time, even if its owner has been deposed.
+    private void Seal(int owner)
+    {
+        var log = _after.GetView(owner, Log);
+        if (!hasMove || _after.Move != MoveStage.NotStarted || log.Cached == Content.Unknown)
+            return;
+        var isEmpty = log.Cached != Content.Committed && IsChosen(owner, Log);
+        var maySeal = mutant switch
+        {
+            LogMutant.SealWithoutPause => true,
+            LogMutant.PauseWithoutEpoch => isEmpty,
+            LogMutant.SealBeforeLogIsEmpty => IsPaused(owner),
+            _ => IsPaused(owner) && isEmpty,
+        };
+        if (!maySeal)
+            return;
+        _after.Move = MoveStage.SealAccepted;
+        Emit("seal", owner, 0);
+    }
+
+    // The quorum that responds has installed the seal, which ends all ballots. Later owners serve only the second key.
+    private void Pull()
+    {
+        if (_before.Move != MoveStage.SealAccepted)
+            return;
+        var register = _before.Registers[0];
+        var newestChosen = BitOperations.Log2(register.Chosen);
+        for (var found = register.Proposed >> newestChosen << newestChosen; found != 0; found &= found - 1)
+        {
+            var bit = BitOperations.TrailingZeroCount(found);
+            for (var index = 0; index <= Log; index++)
+                _after.Registers[index].Promised = 1 + (uint)(index == 0 ? maxBallot : _after.LastBallot);
+            _after.Move = MoveStage.Pulled;
+            _after.Pulled = (Content)(bit % 4);
+            Emit("pull the proposal of a ballot", bit / 4, 0);
+        }
+    }
+
+    private void GetAtTarget()
+    {
+        if (_after.Move != MoveStage.Pulled)
+            return;
+        ObserveGet(0, _after.Pulled);
+        Emit("get in the target cell", 0, 0);
+    }
+
+    private bool IsPaused(int owner) => _after.PausedBallot != 0 && _after.GetView(owner, Log).Ballot >= _after.PausedBallot;
 
     private void Reacquire(int owner, int key)
     {
@@ -198,7 +260,7 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
     private void Commit(int owner)
     {
         var isValid = (IsUnchanged(0) && IsUnchanged(1)) || mutant == LogMutant.CommitWithoutValidation;
-        if (_after.Transaction != Progress.NotStarted || !IsUnchanged(Log) || !isValid)
+        if (_after.Transaction != Progress.NotStarted || !IsUnchanged(Log) || !isValid || IsPaused(owner))
             return;
         _after.Transaction = Progress.InFlight;
         _after.TransactionOwner = (byte)owner;
@@ -262,8 +324,13 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
             return;
         if (!TryPromise(key, view.Ballot))
             return;
+        ObserveGet(key, view.Cached);
+        Emit("get", owner, key);
+    }
+
+    private void ObserveGet(int key, Content content) =>
         Observe(
-            (key, view.Cached) switch
+            (key, content) switch
             {
                 (0, Content.Initial) => Neither,
                 (0, Content.Committed) => OnlyTransaction,
@@ -272,8 +339,6 @@ internal sealed class LogModel(int maxBallot, LogMutant mutant, Action<LogModel>
                 _ => OnlyTransaction | Both,
             }
         );
-        Emit("get", owner, key);
-    }
 
     private bool IsChosen(int owner, int index)
     {

@@ -36,6 +36,14 @@ internal enum Progress : byte
     Acknowledged,
 }
 
+/// <summary>The progress of moving the first key to another cell.</summary>
+internal enum MoveStage : byte
+{
+    NotStarted,
+    SealAccepted,
+    Pulled,
+}
+
 /// <summary>A replicated key in a shard of its own. A set of versions has one bit for each pair of ballot and content.</summary>
 internal struct Register
 {
@@ -77,6 +85,13 @@ internal struct LogState
     public Progress Put;
     public byte PutBallot;
     public byte TransactionOwner;
+
+    // The first ballot of the paused epoch, or 0.
+    public byte PausedBallot;
+    public MoveStage Move;
+
+    // The record of the first key in the target cell.
+    public Content Pulled;
 
     // The set of the abstract states that explain all results so far.
     public byte Worlds;
