@@ -66,6 +66,17 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
+    public void Gateway_reads_a_log_slot_in_its_own_cell()
+    {
+        var map = CreateMap();
+        var router = new Gateway(map.Cells[1].Configuration, self: 0, gatewayId: 7, GatewayHarness.Limits, new Random(1)).Router;
+        router.GetRoute(map.Cells[0]);
+        router.SetPlacement(new Placement(1, map));
+
+        Assert.Same(router.Home, router.Select(new PendingCall(LogSlots.Keys[0], Operation.Get, 5000)));
+    }
+
+    [Fact]
     public void Gateway_pulls_a_record_from_the_source_cell_even_if_its_cluster_map_shows_the_move_as_finished()
     {
         Confirm(CreateSealedMap().Release(source: 0));

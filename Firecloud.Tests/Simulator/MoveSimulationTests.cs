@@ -35,6 +35,20 @@ public sealed class MoveSimulationTests
         Assert.InRange(losses, Runs / 4, int.MaxValue);
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public void Simulation_finds_no_violation_when_several_cells_log_commits()
+    {
+        var coverage = new TransactionCoverage();
+        for (var seed = 0; seed < Runs / 4; seed++)
+        {
+            var result = new Simulation((ulong)seed, CellLogSwarms.All[seed % CellLogSwarms.All.Count]).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            coverage.Add(result.Simulation);
+        }
+        string[] events = ["logged commits outside cell 0", "pauses with commits", "lost cells"];
+        Assert.All(events, name => Assert.InRange(coverage.Counts[name], 10, long.MaxValue));
+    }
+
     [Theory, InlineData(0), InlineData(2)]
     public void Idle_node_or_client_records_the_current_time_when_another_cell_becomes_unreachable(int endpoint)
     {

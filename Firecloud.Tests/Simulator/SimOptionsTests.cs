@@ -45,7 +45,10 @@ public sealed class SimOptionsTests
     {
         var focused = Seeds.ToDictionary(seeds => seeds.Key.Name, seeds => seeds.Select(seeds.Key.ForSeed).ToList());
         AssertRestricted(options => options.Proposer.LogSlots);
-        AssertRestricted(options => options.PreferredMode, "commit-log", "commit-log-end", "commit-log-takeovers");
+        AssertRestricted(
+            options => options.PreferredMode,
+            ["commit-log", "commit-log-takeovers", .. CellLogSwarms.All.Select(swarm => swarm.Name)]
+        );
         AssertRestricted(options => options.Proposer.HandOverTimeoutMs > 0);
         AssertRestricted(options => options.Proposer.MaxDedupEntries);
         AssertRestricted(options => options.Proposer.AcceptDelayMs);

@@ -160,11 +160,10 @@ public sealed class SimulationTests
     public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
     {
         var coverage = new TransactionCoverage();
-        foreach (var swarm in TransactionSwarms.All)
+        foreach (var swarm in TransactionSwarms.All.Append(CellLogSwarms.Losses))
         {
             var seeds =
                 swarm == TransactionSwarms.AllFaults ? 100ul
-                : swarm == TransactionSwarms.EndOfLog ? 60ul
                 : swarm == TransactionSwarms.LongHistories ? 3ul
                 : 20ul;
             for (var seed = 0ul; seed < seeds; seed++)

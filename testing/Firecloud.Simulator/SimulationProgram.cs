@@ -132,7 +132,7 @@ internal static class SimulationProgram
 
     private static IReadOnlyList<Mutant> SelectMutants(Mutant named, string[] args) =>
         named != Mutant.None ? [named]
-        : args.Contains("--commit-log") ? CommitLogMutants.All
+        : args.Contains("--commit-log") ? [.. CommitLogMutants.All, .. CellLogMutants.All]
         : Mutant.All;
 
     /// <summary>

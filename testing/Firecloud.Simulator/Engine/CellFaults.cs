@@ -61,6 +61,8 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
             return NextRangeDelayMs();
         if (packet.Message is Ingest)
             return _random.Chance(options.LateIngestRate) ? _random.Next(800) : 0;
+        if (NextApplyDelayMs(packet) is > 0 and var delayMs)
+            return delayMs;
         if (packet.Message is ReplicaRequest { Items: [{ Operation: ReplicaOperation.Accept } accept, ..] })
         {
             var isAffected = simulation.Nodes[packet.From].Group == simulation.Group && accept.Key != ConfigurationRecord.Key;
@@ -78,6 +80,14 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
         if (_puller is null && _random.Chance(options.LatePullRate))
             HoldPulls(simulation.Nodes[packet.From]);
         return packet.From == _puller?.Id ? Math.Max(0, _pullsHeldUntilMs - simulation.NowMs) : 0;
+    }
+
+    /// <summary>Returns the additional delay of a packet that applies a logged write, in milliseconds.</summary>
+    public int NextApplyDelayMs(Packet packet)
+    {
+        var isAffected =
+            options.LateApplyRate > 0 && packet.Message is ReplicaRequest request && request.Items.Any(IsLoggedWrite);
+        return isAffected && _random.Chance(options.LateApplyRate) ? _random.Next(200) : 0;
     }
 
     /// <summary>Returns the time by which the next step of a range read is delayed, in milliseconds.</summary>
@@ -118,6 +128,9 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
         }
         return node => !disconnected.Contains(node);
     }
+
+    private bool IsLoggedWrite(ReplicaItem item) =>
+        item.Operation == ReplicaOperation.Accept && simulation.Cells!.Invariants.WasLogged(item.Key, item.Record!);
 
     private void MissConfigurations(SimNode node, int durationMs)
     {

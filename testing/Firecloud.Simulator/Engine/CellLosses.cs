@@ -6,6 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Simulator.Options;
+using HistoryTransaction = Firecloud.TestSupport.Checker.HistoryTransaction;
 
 namespace Firecloud.Simulator.Engine;
 
@@ -24,6 +25,12 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
 
     /// <summary>Gets a value indicating whether a forced recovery has yet to restore a quorum.</summary>
     public bool IsForcing { get; private set; }
+
+    /// <summary>
+    /// Gets the history of a run with transactions up to the first accepted loss, or null. A loss can break up a transaction, and
+    /// so affects the keys of other cells too.
+    /// </summary>
+    public List<HistoryTransaction>? HistoryBeforeLoss { get; private set; }
 
     private int FaultPhaseMs => simulation.Options.Operations * simulation.Options.MeanCallIntervalMs;
 
@@ -74,7 +81,13 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
         if (simulation.IsHealed)
             return;
         var cell = _random.Next(cells.Groups.Length);
-        var survivor = cells.Groups[cell].Nodes is [_, .., var last] && !_random.OneIn(3) ? last : null;
+        var survivor =
+            cells.Groups[cell].Nodes is [_, .., var last] && (options.TargetsCommits || !_random.OneIn(3)) ? last : null;
+        if (options.TargetsCommits && survivor is not null && !SimCells.StoresLoggedCommit(survivor) && !_random.OneIn(50))
+        {
+            Schedule(StepIntervalMs / 5, Prepare);
+            return;
+        }
         if (survivor is not null)
             Stop(survivor);
         Schedule(_random.Next(FaultPhaseMs / 2), () =>
@@ -129,6 +142,8 @@ internal sealed class CellLosses(Simulation simulation, SimCells cells, CellOpti
         if (IsForcing || placement.HasLostState)
         {
             _acceptedAt ??= simulation.Workload.NextTimestamp();
+            if (simulation.Transactions is not null)
+                HistoryBeforeLoss ??= [.. SimHistory.ToTransactions(simulation, simulation.Workload.Operations)];
             OnMapChanged();
         }
         var next = Array.Find(group.Nodes, node => !node.HasCompleteState);

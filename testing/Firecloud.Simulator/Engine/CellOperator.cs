@@ -50,8 +50,8 @@ internal sealed class CellOperator(Simulation simulation, SimCells cells, CellOp
 
     private void Step()
     {
-        // The log holds a commit only briefly, so a cell that is added at a random time would rarely end a log that is in use.
-        if (simulation is { Transactions: not null, IsHealed: false } && cells is { Map.Cells.Count: 1, HasLoggedCommits: false })
+        // The log holds a commit only briefly, so a move at a random time would rarely pause a log that is in use.
+        if (options.TargetsCommits && !simulation.IsHealed && !cells.HasLoggedCommits && !_random.OneIn(20))
         {
             ScheduleStep(LogPollIntervalMs);
             return;

@@ -2,6 +2,7 @@
 // erases a shard's chosen versions after the shard has moved away.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Engine;
 
@@ -10,6 +11,8 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     private const string VersionsBelongToOneCell = nameof(VersionsBelongToOneCell);
     private const string RemovedCellsHaveNoData = nameof(RemovedCellsHaveNoData);
     private const string IngestsAgree = nameof(IngestsAgree);
+    private const string MovingShardsAreNotLogged = nameof(MovingShardsAreNotLogged);
+    private const string ReplaysFollowTheArrival = nameof(ReplaysFollowTheArrival);
 
     // The locations of each shard in the order of its moves, and the highest epoch in which any cell has written to it.
     private readonly List<ShardLocation>[] _locations =
@@ -18,10 +21,15 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     ];
     private readonly Dictionary<(Key, RecordVersion), byte[]> _values = [];
     private readonly Dictionary<(Key, uint MoveEpoch), RecordVersion> _ingested = [];
+    private readonly HashSet<(Key, RecordVersion)> _logged = [];
+    private readonly HashSet<(Key, RecordVersion Modified, uint MoveEpoch)> _imported = [];
     private readonly uint[] _writtenEpochs = new uint[first.Shards.Count];
 
     /// <summary>Gets the number of shard moves that have started.</summary>
     public int MoveCount { get; private set; }
+
+    /// <summary>Gets the number of commits that the owners of the other cells have sent to their logs.</summary>
+    public int LoggedCommitsOutsideCellZero { get; private set; }
 
     /// <summary>Gets the name of the first invariant that was violated, or null if all invariants hold.</summary>
     public string? FirstViolated { get; private set; }
@@ -41,10 +49,16 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         for (var i = 0; i < request.Items.Count; i++)
         {
             var item = request.Items[i];
-            if (item.Operation != ReplicaOperation.Accept || Placement.IsLocal(item.Key))
+            if (item.Operation != ReplicaOperation.Accept || item.Key == ConfigurationRecord.Key)
                 continue;
-            if ((simulation.Ranges is not null || simulation.Options.HasWatcher) && item.Record!.Value is { } value)
-                _values[(item.Key, item.Record.Modified)] = value;
+            var placement = simulation.Nodes[from].Group.GetConfiguration(request.Epoch).Placement;
+            if (LogSlots.Contains(item.Key))
+            {
+                CheckLogSlot(placement, item.Record!);
+                continue;
+            }
+            CheckReplay(placement, item);
+            TrackValue(item.Key, item.Record!);
             var (epoch, locations) = (item.Ballot.Epoch, _locations[item.Shard]);
             _writtenEpochs[item.Shard] = Math.Max(_writtenEpochs[item.Shard], epoch);
             var cell = locations.FindLast(location => location.Epoch <= epoch)!.Cell;
@@ -58,6 +72,9 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     /// watcher.
     /// </summary>
     public byte[]? FindWrittenValue(Key key, RecordVersion version) => _values.GetValueOrDefault((key, version));
+
+    /// <summary>Returns true if the value of a record stems from a commit log.</summary>
+    public bool WasLogged(Key key, Record record) => _logged.Contains((key, record.Modified));
 
     /// <summary>Checks the cluster map that results from merging all committed maps.</summary>
     public void OnMapChanged(ClusterMap map)
@@ -98,11 +115,44 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         return null;
     }
 
+    private void TrackValue(Key key, Record record)
+    {
+        if ((simulation.Ranges is not null || simulation.Options.HasWatcher) && record.Value is { } value)
+            _values[(key, record.Modified)] = value;
+    }
+
+    // Every takeover rewrites the slots, so this also finds a write that was still in the log at a seal.
+    private void CheckLogSlot(Placement placement, Record slot)
+    {
+        foreach (var (key, record) in LogCodec.Decode(slot.Value))
+        {
+            TrackValue(key, record);
+            var isNew = _logged.Add((key, record.Modified));
+            if (isNew && placement.Cell != 0 && TransactionKeys.IsSlot(key.Span))
+                LoggedCommitsOutsideCellZero++;
+            var mayBeOutdated = !isNew && simulation.Cells!.Losses.Count > 0;
+            if (!mayBeOutdated && placement.GetRole(key.Shard(_locations.Length)) is not ShardRole.Serving and var role)
+                Report(MovingShardsAreNotLogged, $"the log of cell {placement.Cell} has a write to {key}, whose shard is {role}");
+        }
+    }
+
+    // A write from before the arrival of its shard may enter a cell only through the move.
+    private void CheckReplay(Placement placement, in ReplicaItem item)
+    {
+        var modified = item.Record!.Modified;
+        var arrivalEpoch = placement.GetArrivalEpoch(item.Shard);
+        if (modified.Ballot.Epoch >= arrivalEpoch || !WasLogged(item.Key, item.Record))
+            return;
+        if (_imported.Add((item.Key, modified, arrivalEpoch)) && placement.GetRole(item.Shard) != ShardRole.Importing)
+            Report(ReplaysFollowTheArrival, $"{item.Key} arrived in epoch {arrivalEpoch} without the replayed write {modified}");
+    }
+
     // Checks that a shard move always sends the same record for a key, because the target cell gives every copy the same version.
     private void CheckIngest(Ingest ingest)
     {
         foreach (var (key, record) in ingest.Records)
         {
+            _imported.Add((key, record.Modified, ingest.MoveEpoch));
             var id = (key, ingest.MoveEpoch);
             if (!_ingested.TryAdd(id, record.Version) && _ingested[id] != record.Version)
                 Report(IngestsAgree, $"{key} was sent with the versions {_ingested[id]} and {record.Version} in one move");

@@ -36,6 +36,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
     private long _stoppedUntilMs;
     private long _nextVerifyMs;
     private long? _staleSinceMs;
+    private long? _loggedSinceMs;
 
     /// <summary>Gets a description of the first missed or incorrect event, or null if there was none.</summary>
     public string? Violation { get; private set; }
@@ -205,6 +206,13 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
 
     private void Verify()
     {
+        // The reads would cause a replay, and so hide a commit that no replica reports.
+        if (Array.Find(simulation.Nodes, KeepsCommit) is { } node)
+        {
+            if (NowMs - (_loggedSinceMs ??= NowMs) >= MaxStaleMs)
+                Fail($"The watcher may have missed a commit, because it stays in the log of node {node.Id}.");
+            return;
+        }
         _nextVerifyMs = long.MaxValue;
         Read(Keys, results =>
         {
@@ -215,6 +223,11 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
                 Fail($"The watcher has version {_copy.GetValueOrDefault(key)} of key {key}, but {stored.Version} is stored.");
         });
     }
+
+    private bool KeepsCommit(SimNode node) =>
+        simulation.Workload.Healthy[node.Id]
+        && SimGroup.SlotOf(node.Group.Newest.Configuration, node.Id) >= 0
+        && SimCells.StoresLoggedCommit(node);
 
     private void Read(Key[] keys, Action<List<(Key Key, OperationResult Result)>> onDone)
     {

@@ -55,11 +55,11 @@ internal sealed class SimCells
     /// <summary>Gets a value indicating whether every cell has the newest map, and no cell waits for its removal.</summary>
     public bool DoMapsAgree { get; private set; } = true;
 
-    /// <summary>Gets a value indicating whether any replica of the commit log holds a commit.</summary>
-    public bool HasLoggedCommits => Array.Exists(Groups[0].Nodes, StoresLoggedCommit);
+    /// <summary>Gets a value indicating whether any replica of a commit log holds a commit.</summary>
+    public bool HasLoggedCommits => Array.Exists(_simulation.Nodes, StoresLoggedCommit);
 
-    /// <summary>Gets a value indicating whether the commit log held commits when the second cell was added.</summary>
-    public bool HasEndedLogWithCommits { get; private set; }
+    /// <summary>Gets the epochs that have paused a commit log while it held commits.</summary>
+    public HashSet<(int Cell, uint Epoch)> PausesWithCommits { get; } = [];
 
     /// <summary>
     /// Returns the cell to which a node belongs. For a client, chooses a cell to contact first, from those that exist for the
@@ -92,9 +92,10 @@ internal sealed class SimCells
             return;
         _simulation.Log?.Add(
             $"{_simulation.NowMs, 7} cell {placement.Cell} is {placement.Status} with the map {Format(placement.Map)}"
+                + (placement.IsLogPaused ? "; log paused" : "")
         );
-        if (Map.Cells.Count == 1 && placement.Map.Cells.Count > 1)
-            HasEndedLogWithCommits = HasLoggedCommits;
+        if (placement.IsLogPaused && Array.Exists(Groups[placement.Cell].Nodes, StoresLoggedCommit))
+            PausesWithCommits.Add((placement.Cell, record.Configuration.Epoch));
         Map = Map.Merge(placement.Map);
         Invariants.OnMapChanged(Map);
         Losses.OnMapChanged();
@@ -131,6 +132,8 @@ internal sealed class SimCells
     {
         if (!DoMapsAgree || Map.Cells.Count < Groups.Length || Map.Shards.Any(shard => shard.Source is not null))
             return "A change of the map has not finished in all cells.";
+        if (Array.Exists(Groups, group => !group.IsRemoved && group.Newest.Configuration.Placement.IsLogPaused))
+            return "A commit log is still paused.";
         foreach (var node in _simulation.Nodes)
         {
             if (
@@ -148,7 +151,7 @@ internal sealed class SimCells
         return Watcher is { IsDone: false } ? "The watcher never caught up with the values of the keys." : null;
     }
 
-    private static bool StoresLoggedCommit(SimNode node) =>
+    public static bool StoresLoggedCommit(SimNode node) =>
         node.IsUp && LogSlots.Keys.Any(slot => LogCodec.Decode(node.Store.Get(LogSlots.Shard, slot).Record.Value) is not []);
 
     private static bool StoresAbsentShard(SimNode node)

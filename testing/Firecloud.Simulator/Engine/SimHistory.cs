@@ -35,7 +35,7 @@ internal static class SimHistory
     ) =>
         simulation.Transactions is null
             ? LinearizabilityChecker.Check(ToHistory(simulation, source), options)
-            : SerializabilityChecker.Check(ToTransactions(simulation, source));
+            : SerializabilityChecker.Check(simulation.Cells?.Losses.HistoryBeforeLoss ?? ToTransactions(simulation, source));
 
     /// <summary>Builds the history of a run that has transactions. Work that is in flight has an unknown outcome.</summary>
     public static IEnumerable<HistoryTransaction> ToTransactions(Simulation simulation, IReadOnlyList<ClientOperation> source)

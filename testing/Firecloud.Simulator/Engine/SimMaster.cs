@@ -33,6 +33,7 @@ internal sealed class SimMaster
             StreamLimits = simulation.Options.Stream,
             PollIntervalMs = cells.PollIntervalMs,
             MinMoveDurationMs = cells.MinMoveDurationMs,
+            MaxLogPauseMs = cells.MaxLogPauseMs,
         };
         _maps = new MapExchange(_reconfigurator, boot: (ulong)node.Incarnation << 40, simulation.Rules);
     }

@@ -144,11 +144,10 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         if (from == to)
         {
             // A local message uses an in-process mailbox, so it is lost only if the node crashes.
-            simulation.DeliverAfter(
-                options.MaxLocalDelayMs == 0 ? 0 : random.Next(options.MaxLocalDelayMs + 1),
-                packet,
-                simulation.Endpoints[to].Incarnation
-            );
+            var delayMs = options.MaxLocalDelayMs == 0 ? 0 : random.Next(options.MaxLocalDelayMs + 1);
+            if (!IsHealthy && simulation.Cells is { } cells)
+                delayMs += cells.Faults.NextApplyDelayMs(packet);
+            simulation.DeliverAfter(delayMs, packet, simulation.Endpoints[to].Incarnation);
             return;
         }
         if (_cut[from, to])

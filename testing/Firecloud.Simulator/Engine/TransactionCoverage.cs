@@ -28,7 +28,9 @@ internal sealed class TransactionCoverage
             Add("resolved locks", counters.Sum(c => c.Resolved));
             Add("lost disks", simulation.LostDisks);
             Add("planned stops", simulation.CompletedStops);
-            Add("logs ended with commits", simulation.Cells is { HasEndedLogWithCommits: true } ? 1 : 0);
+            Add("logged commits outside cell 0", simulation.Cells?.Invariants.LoggedCommitsOutsideCellZero ?? 0);
+            Add("pauses with commits", simulation.Cells?.PausesWithCommits.Count ?? 0);
+            Add("lost cells", simulation.Cells?.Losses.Count ?? 0);
             Add("new epochs", simulation.Group.Newest.Configuration.Epoch - simulation.Configuration.Epoch);
             foreach (var (kind, count) in simulation.Transactions.Groups?.Counts.Index() ?? [])
                 Add($"{(GroupEvent)kind}", count);

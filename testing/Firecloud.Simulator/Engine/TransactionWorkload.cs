@@ -224,7 +224,10 @@ internal sealed class TransactionWorkload(Simulation simulation)
             () => simulation.NowMs,
             () => _random.NextUInt64(),
             () => Trees?.Options.Limits ?? Limits,
-            () => endpoint.Gateway?.Router.Placement.Map
+            () =>
+                simulation.Options.Cells is { HidesMapFromTransactions: true }
+                    ? simulation.Configuration.Placement.Map
+                    : endpoint.Gateway?.Router.Placement.Map
         )
         {
             Rules = simulation.Rules,

@@ -138,6 +138,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
             PreferredSwarm = OutageSwarms.Outage,
         },
         .. MoveMutants.All,
+        .. CellLogMutants.All,
         .. PatchedMutants.SeveralCells,
         .. PatchedMutants.UnitTested,
         new("ScanWithoutQuorumAgreement", () => new Rules { Quorums = new ScanWithoutQuorumAgreement() })

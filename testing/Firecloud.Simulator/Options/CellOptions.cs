@@ -43,6 +43,17 @@ internal sealed record CellOptions
 
     public int MinMoveDurationMs { get; init; }
 
+    public int MaxLogPauseMs { get; init; } = 400;
+
+    /// <summary>Gets a value indicating whether moves and losses wait until a commit log holds a commit.</summary>
+    public bool TargetsCommits { get; init; }
+
+    /// <summary>Gets a value indicating whether transactions assume a single cell, so that the owners must stop them.</summary>
+    public bool HidesMapFromTransactions { get; init; }
+
+    /// <summary>Gets the probability that an Accept request with a write from the commit log is delayed.</summary>
+    public double LateApplyRate { get; init; }
+
     /// <summary>
     /// Gets the probability that a node temporarily misses all configuration updates after a shard move is requested.
     /// </summary>
@@ -94,5 +105,6 @@ internal sealed record CellOptions
         + $"moves={Moves}/{MeanCommandIntervalMs} ms deliversPause={DeliversLogPause} "
         + $"poll={PollIntervalMs} minMove={MinMoveDurationMs} lateEpochs={LateEpochRate} missesDeparture={MissesDeparture} "
         + $"lateReplies={LateReplyRate} latePulls={LatePullRate} lateRanges={LateRangeRate} "
-        + $"lateIngests={LateIngestRate} lateAccepts={LateAcceptRate}";
+        + $"lateIngests={LateIngestRate} lateAccepts={LateAcceptRate} lateApplies={LateApplyRate} "
+        + $"maxPause={MaxLogPauseMs} targetsCommits={TargetsCommits} hidesMap={HidesMapFromTransactions}";
 }

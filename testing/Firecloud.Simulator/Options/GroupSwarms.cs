@@ -91,10 +91,10 @@ internal static class GroupSwarms
     public static Swarm Moves { get; } =
         Create("move-groups", (options, r) => WithGroups(MoveSwarms.Transactions.Focus(options, r), r));
 
-    /// <summary>Gets the swarm in which Redis command groups use the commit log while it is handed over or ends.</summary>
+    /// <summary>Gets the swarm in which Redis command groups use the commit log while it is handed over or paused.</summary>
     public static Swarm CommitLog { get; } =
         Create("commit-log-groups", (options, r) =>
-            WithGroups(r.Pick(TransactionSwarms.Demotions, TransactionSwarms.EndOfLog).Focus(options, r), r) with
+            WithGroups(r.Pick(TransactionSwarms.Demotions, CellLogSwarms.Moves).Focus(options, r), r) with
             {
                 Operations = 8,
             }

@@ -511,6 +511,7 @@ internal static class Swarms
             .. OutageSwarms.All,
             .. MoveSwarms.All,
             .. BackupSwarms.All,
+            .. CellLogSwarms.All,
         ];
 
     /// <summary>Returns the swarm that a seed uses by default. Consecutive seeds cycle through all swarms.</summary>

@@ -214,20 +214,6 @@ internal static class TransactionSwarms
             VariesVotes = false,
         };
 
-    /// <summary>Gets the swarm in which a second cell is added while the commit log holds commits.</summary>
-    public static Swarm EndOfLog { get; } = new("commit-log-end", (options, r) =>
-        {
-            var focused = MoveSwarms.Transactions.Focus(options with { PreferredMode = CommitMode.Log }, r);
-            return focused with
-            {
-                Operations = 16,
-                CommitFaultRate = r.Pick(0, 0.3),
-                MeanCallIntervalMs = 40,
-                MeanFaultIntervalMs = r.Pick(0, 100, 200),
-                Cells = MoveSwarms.Growth.Focus(options, r).Cells! with { LateAcceptRate = r.Pick(0, 0, 0.3) },
-            };
-        }) { VariesVotes = false };
-
     public static IReadOnlyList<Swarm> All { get; } =
     [
         AllFaults,
@@ -241,7 +227,6 @@ internal static class TransactionSwarms
         CommitLog,
         InterruptedCommits,
         Demotions,
-        EndOfLog,
     ];
 
     // Inject faults only into the clients that run transactions, so that most transactions get far enough to reach a rare race.
