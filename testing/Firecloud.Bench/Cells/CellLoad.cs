@@ -44,7 +44,7 @@ internal sealed record CellLoad(
         ForStandalone("pipeline", $"Pipeline of {Depth} `SET`s", keys => CreateSets(keys, Depth)),
     ];
 
-    public async Task<Sample> MeasureAsync(GrowingCluster cluster, TimeSpan time)
+    public async Task<Sample> MeasureAsync(CellCluster cluster, TimeSpan time)
     {
         var done = 0;
         var failed = 0;
@@ -108,7 +108,7 @@ internal sealed record CellLoad(
     private static string[][] Single(params string[] command) => [command];
 
     private static Task PutBatchAsync(CellCaller caller) =>
-        GrowingCluster.PutAsync(caller.Library, Random.Shared.GetItems(caller.Keys, Depth).Distinct());
+        CellCluster.PutAsync(caller.Library, Random.Shared.GetItems(caller.Keys, Depth).Distinct());
 
     private static Task TransactAsync(CellCaller caller)
     {
@@ -116,7 +116,7 @@ internal sealed record CellLoad(
         return caller.Library.TransactAsync(transaction =>
         {
             transaction.Put(key, Value);
-            transaction.Put(GrowingCluster.GetRelatedKey(key), Value);
+            transaction.Put(CellCluster.GetRelatedKey(key), Value);
             return Task.CompletedTask;
         });
     }
@@ -125,7 +125,7 @@ internal sealed record CellLoad(
         [
             ["MULTI"],
             ["SET", key, Value],
-            ["SET", GrowingCluster.GetRelatedKey(key), Value],
+            ["SET", CellCluster.GetRelatedKey(key), Value],
             ["EXEC"],
         ];
 

@@ -19,29 +19,26 @@ internal static class CellsBench
 
     private static IEnumerable<Row> CreateRows(Plan plan)
     {
-        var contender = new Contender("Firecloud", async _ => await GrowingCluster.StartAsync(onDisk: plan.InMemory != true));
+        var onDisk = plan.InMemory != true;
+        var one = new Contender("1 cell", async _ => await CellCluster.StartAsync(1, onDisk));
+        var two = new Contender("2 cells", async _ => await CellCluster.StartAsync(2, onDisk));
+        var three = new Contender("3 cells", async stores =>
+        {
+            await stores.StopAsync(two);
+            return await CellCluster.StartAsync(3, onDisk);
+        });
         foreach (var load in CellLoad.All)
         {
-            var baseline = CreateMetric(contender, load, cells: 1);
-            yield return Row.Check(load.Id, baseline[Sample.Failures]);
-            for (var cells = 2; cells <= GrowingCluster.MaxCells; cells++)
+            // Each larger cluster alternates with the single cell, so that both see the same machine and the same idle nodes.
+            foreach (var (stage, contender) in new[] { two, three }.Index())
             {
-                var metric = CreateMetric(contender, load, cells);
-                yield return Row.Ratio(load.Id, metric, baseline, CellLoad.Capacity, min: cells == 2 ? load.MinGain : null);
+                var baseline = Metric.Create<CellCluster>(load.Id, one, load.MeasureAsync) with { Stage = stage };
+                var metric = Metric.Create<CellCluster>(load.Id, contender, load.MeasureAsync) with { Stage = stage };
+                yield return Row.Ratio(load.Id, metric, baseline, CellLoad.Capacity, min: contender == two ? load.MinGain : null);
+                yield return Row.Check(load.Id, baseline[Sample.Failures]);
                 yield return Row.Check(load.Id, metric[Sample.Failures]);
             }
         }
-    }
-
-    private static Metric CreateMetric(Contender contender, CellLoad load, int cells)
-    {
-        var title = $"{load.Id}, {cells} {(cells == 1 ? "cell" : "cells")}";
-        var metric = Metric.Create<GrowingCluster>(title, contender, async (cluster, time) =>
-        {
-            await cluster.EnsureCellsAsync(cells);
-            return await load.MeasureAsync(cluster, time);
-        });
-        return metric with { Stage = cells };
     }
 
     private static void Publish(Report report)

@@ -24,12 +24,9 @@ internal sealed record CellCaller(
     string[] Keys
 );
 
-/// <summary>A cluster that grows one cell at a time, with the same number of keys and callers for each cell.</summary>
-internal sealed class GrowingCluster : IAsyncDisposable
+/// <summary>A cluster with the same number of keys and callers for each cell.</summary>
+internal sealed class CellCluster : IAsyncDisposable
 {
-    public const int MaxCells = 3;
-
-    private const int Nodes = MaxCells * ProcessCells.CellSize;
     private const int KeysPerCell = 5000;
     private const int LibraryClients = 4;
     private const string Host = "127.0.0.1";
@@ -40,21 +37,21 @@ internal sealed class GrowingCluster : IAsyncDisposable
     private readonly int[] _standalonePorts;
     private readonly int[] _clusterPorts;
     private readonly List<FirecloudClient> _libraries = [];
-    private readonly List<Task> _growthSteps = [];
 
-    private GrowingCluster(bool onDisk)
+    private CellCluster(int cells, bool onDisk)
     {
-        var ports = FreePorts.Tcp(2 * Nodes);
-        _standalonePorts = ports[..Nodes];
-        _clusterPorts = ports[Nodes..];
+        var nodes = cells * ProcessCells.CellSize;
+        var ports = FreePorts.Tcp(2 * nodes);
+        _standalonePorts = ports[..nodes];
+        _clusterPorts = ports[nodes..];
         var options = new ProcessClusterOptions
         {
             HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
             OnDisk = onDisk,
-            Addresses = [.. FreePorts.Udp(Nodes).Select(port => $"{Host}:{port}")],
+            Addresses = [.. FreePorts.Udp(nodes).Select(port => $"{Host}:{port}")],
             RespPorts = _standalonePorts,
         };
-        _cells = new ProcessCells(options, MaxCells);
+        _cells = new ProcessCells(options, cells);
         foreach (var (node, port) in _clusterPorts.Index())
             File.AppendAllText(_cells.Nodes.ConfigFile(node), $"firecloud.resp.cluster.listen = \"{Host}:{port}\"\n");
     }
@@ -64,14 +61,15 @@ internal sealed class GrowingCluster : IAsyncDisposable
     /// <summary>Gets the number of cores that each node uses without any requests.</summary>
     public double[] IdleCores { get; private set; } = [];
 
-    public static async Task<GrowingCluster> StartAsync(bool onDisk)
+    public static async Task<CellCluster> StartAsync(int cells, bool onDisk)
     {
-        var cluster = new GrowingCluster(onDisk);
+        var cluster = new CellCluster(cells, onDisk);
         try
         {
             await cluster._cells.StartAsync();
             while (cluster._libraries.Count < LibraryClients)
                 cluster._libraries.Add(await FirecloudClient.ConnectAsync(cluster._cells.Seeds, new FirecloudClientOptions()));
+            await cluster.GrowAsync(cells);
             return cluster;
         }
         catch
@@ -87,18 +85,10 @@ internal sealed class GrowingCluster : IAsyncDisposable
     public static Task PutAsync(FirecloudClient client, IEnumerable<string> keys) =>
         client.PutManyAsync(keys.Select(key => KeyValuePair.Create(key, CommandLoad.Value)), CancellationToken.None);
 
-    /// <summary>Grows the cluster by one cell unless it has that many already. A failed step is not repeated.</summary>
-    public Task EnsureCellsAsync(int count)
-    {
-        if (_growthSteps.Count < count)
-            _growthSteps.Add(GrowAsync(count));
-        return _growthSteps[count - 1];
-    }
-
     /// <summary>Returns the average number of cores that each node uses during an action.</summary>
     public async Task<double[]> MeasureCoresAsync(Func<Task> action)
     {
-        double[] before = [.. Enumerable.Range(0, Nodes).Select(node => _cells.Nodes.Node(node).CpuSeconds)];
+        double[] before = [.. Enumerable.Range(0, _cells.Nodes.Count).Select(node => _cells.Nodes.Node(node).CpuSeconds)];
         var clock = Stopwatch.StartNew();
         await action();
         return [.. before.Select((seconds, node) => (_cells.Nodes.Node(node).CpuSeconds - seconds) / clock.Elapsed.TotalSeconds)];
@@ -114,11 +104,8 @@ internal sealed class GrowingCluster : IAsyncDisposable
 
     private async Task GrowAsync(int count)
     {
-        await DisconnectCallersAsync();
-        if (count == 2)
-            await _cells.AddCellsAsync();
         if (count > 1)
-            await BalanceAsync(count);
+            await AddCellsAsync();
         string[] keys = [.. Enumerable.Range(0, count * KeysPerCell).Select(i => $"key:{i}")];
         foreach (var chunk in keys.Concat(keys.Select(GetRelatedKey)).Chunk(1000))
             await PutAsync(_libraries[0], chunk);
@@ -129,12 +116,13 @@ internal sealed class GrowingCluster : IAsyncDisposable
         await ConnectCallersAsync(keys, count);
     }
 
-    private async Task BalanceAsync(int count)
+    private async Task AddCellsAsync()
     {
+        await _cells.AddCellsAsync();
         while (true)
         {
             var map = await _cells.UntilMovesFinishedAsync();
-            if (ShardBalance.Plan(map with { Cells = [.. map.Cells.Take(count)] }, _ => true) is not [var move, ..])
+            if (ShardBalance.Plan(map, _ => true) is not [var move, ..])
                 return;
             await _cells.StartMoveAsync(move);
             await _cells.UntilExportedAsync(move.Source, map.GetShards(move.Source).Count() - move.Shards.Count);
@@ -174,6 +162,5 @@ internal sealed class GrowingCluster : IAsyncDisposable
             await caller.Routed.DisposeAsync();
             await caller.Standalone.DisposeAsync();
         }
-        Callers.Clear();
     }
 }
