@@ -164,6 +164,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
             Shards.ForgetOwner(pending.Shard);
             return Configuration.GetPreferredOwner(Responsive - pending.MembersWithoutQuorum);
         }
+        // Only the preferred member may be forced to take over. Otherwise, two members could depose each other forever.
+        pending.Mode &= ~RequestMode.MustOwn;
         if (owner != from)
             Shards.SetOwner(pending.Shard, owner);
         return owner;

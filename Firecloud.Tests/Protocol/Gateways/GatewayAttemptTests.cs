@@ -123,6 +123,11 @@ public class GatewayAttemptTests
         sent = _bench.TakeSingleRequest();
         Assert.Equal((0, 1), (sent.To, sent.Request.Attempt));
         Assert.True(sent.Request.Mode.HasFlag(RequestMode.MustOwn));
+
+        // A further redirect must not force another member to take the shards back.
+        _bench.Reply(sent, ReplyStatus.Redirect, Make.Ballot(7, node: 1));
+        sent = _bench.TakeSingleRequest();
+        Assert.Equal((1, RequestMode.AsOwner), (sent.To, sent.Request.Mode));
     }
 
     [Fact]
