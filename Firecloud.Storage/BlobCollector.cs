@@ -12,7 +12,7 @@ namespace Firecloud.Storage;
 /// <param name="db">The database.</param>
 internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
 {
-    /// <summary>The size below which the garbage in blob files is never worth a compaction, in bytes.</summary>
+    /// <summary>The size below which the garbage in blob files is normally not worth a compaction, in bytes.</summary>
     public const long MinGarbageBytes = 16 << 20;
 
     private double _ageCutoff;
@@ -42,7 +42,9 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         // little free space tolerates less garbage, at the cost of more copying.
         var liveBytes = Math.Max(0, totalBytes - garbageBytes);
         var toleratedBytes = isUrgent ? 0 : Math.Clamp(headroomBytes / 2, liveBytes / 20, liveBytes);
-        if (garbageBytes <= Math.Max(MinGarbageBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
+        // On a small disk, the usual minimum would be enough to keep the store full.
+        var minBytes = Math.Min(MinGarbageBytes, Math.Max(headroomBytes, totalBytes / 20));
+        if (garbageBytes <= Math.Max(minBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
             return 0;
         // The copies are written before the old files are deleted. RocksDB applies the fraction to the number of files and rounds
         // down, so assume that the oldest files are full, and select at least one file.

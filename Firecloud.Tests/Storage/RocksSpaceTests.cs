@@ -145,6 +145,7 @@ public sealed class RocksSpaceTests : IDisposable
     [InlineData(64, 1000, 900, 100_000, true, 16)]
     [InlineData(64, 1000, 800, 100_000, true, 0)]
     [InlineData(1, 0, 10, 100_000, false, 0)]
+    [InlineData(48, 33, 15, 9, false, 1)] // A small disk cannot spare the usual minimum of garbage.
     [InlineData(330, 10_000, 400, 200, false, 0)]
     [InlineData(330, 10_000, 600, 200, false, 2)]
     [InlineData(330, 10_000, 600, 70, false, 1)] // The disk is almost exhausted.
