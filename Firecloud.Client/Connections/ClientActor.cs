@@ -38,7 +38,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly DeferredFlush _deferredFlush = new(Context.Self, Workers.Of(Context.System.Scheduler));
     private Gateway? _gateway;
     private CellLinks? _links;
-    private CellLink? _contactCell; // The cell that receives client statistics and requests that any node can serve.
+    private CellLink? _contactCell; // The cell that receives the messages that any node can handle.
     private HedgedGets? _hedges;
     private SizeLimits? _sizeLimits;
     private ClientRights _rights = ClientRights.Unrestricted;
@@ -57,7 +57,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
         _remoteActors = new RemoteActors(Context.System, options.NodeSystemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         _seeds = new SeedNodes(Context.System, seeds, _log);
-        _reporter = new RequestReporter((member, report) => Send(_contactCell!.Members[member], report));
+        _reporter = new RequestReporter(Send);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -292,7 +292,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             SendReports();
     }
 
-    private void SendReports() => _reporter.Flush(_contactCell is { } cell ? cell.Reachable - cell.View.Suspected : []);
+    private void SendReports()
+    {
+        var responsive = _contactCell is { } cell ? cell.Reachable - cell.View.Suspected : [];
+        _reporter.Flush(responsive.IsEmpty ? null : _contactCell!.Members[responsive.First()]);
+    }
 
     // Tags the frame with the cluster ID, so that it is dropped if a node of another cluster has taken over the address.
     private void Send(Member node, object message)

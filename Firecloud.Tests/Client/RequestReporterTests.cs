@@ -16,7 +16,7 @@ public sealed class RequestReporterTests
     private static readonly MemberSet Everyone = [0, 1, 2, 3];
 
     private readonly GatewayHarness _harness = new();
-    private readonly List<(int To, CompletedRequest Request)> _reported = [];
+    private readonly List<(Member To, CompletedRequest Request)> _reported = [];
     private readonly RequestReporter _reporter;
 
     public RequestReporterTests()
@@ -82,6 +82,19 @@ public sealed class RequestReporterTests
     }
 
     [Fact]
+    public void RequestReporter_reports_a_request_to_the_cell_that_served_it()
+    {
+        var home = _harness.Gateway.Router.Home;
+        Member[] members = [.. home.Configuration.Members.Select(member => member with { Host = "other" })];
+        var other = new CellRoute(new Configuration(members, home.Configuration.Votes, shards: 1), -1, 1, 1, home.Window);
+        _reporter.Add(new CompletedRequest(OperationKind.Put, ResultKind.Done, default, 1), other, target: 2);
+
+        _reporter.Flush(home.Configuration.Members[0]);
+
+        Assert.Equal(members[2], Assert.Single(_reported).To);
+    }
+
+    [Fact]
     public void RequestReporter_keeps_a_bounded_number_of_requests_when_no_member_responds()
     {
         var get = new PendingCall(Make.Key, Operation.Get, 5000);
@@ -115,7 +128,9 @@ public sealed class RequestReporterTests
     private (int To, CompletedRequest Request)[] Flush(MemberSet responsive)
     {
         _reported.Clear();
-        _reporter.Flush(responsive);
-        return [.. _reported];
+        var members = _harness.Gateway.Router.Home.Configuration.Members.ToList();
+        _harness.Gateway.SetReachable(responsive);
+        _reporter.Flush(responsive.IsEmpty ? null : members[responsive.First()]);
+        return [.. _reported.Select(report => (members.IndexOf(report.To), report.Request))];
     }
 }
