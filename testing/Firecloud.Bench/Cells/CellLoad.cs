@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
@@ -32,17 +33,19 @@ internal sealed record CellLoad(
         ForCluster("put", "`SET`", MinSingleKeyGain, keys => CreateSets(keys, 1)),
         ForCluster("transaction", "`EXEC` of two `SET`s with one hash tag", MinMultiKeyGain, keys => CreateExec(Pick(keys))),
         ForCluster("pipeline", $"Pipeline of {Depth} `SET`s to one cell", MinMultiKeyGain, keys => CreateSets(keys, Depth)),
-        ForLibrary("get", "Get", MinSingleKeyGain, caller => caller.Library.GetAsync(Pick(caller.Keys))),
-        ForLibrary("cell-get", "Get, each caller in one cell", MinSingleKeyGain, c => c.Library.GetAsync(Pick(c.CellKeys))),
-        ForLibrary("put", "Put", MinSingleKeyGain, caller => caller.Library.PutAsync(Pick(caller.Keys), Value)),
-        ForLibrary("transaction", "Transaction of two puts with one hash tag", MinMultiKeyGain, TransactAsync),
-        ForLibrary("pipeline", $"Batch of {Depth} puts", MinMultiKeyGain, PutBatchAsync),
+        .. ForLibrary("get", "Get", MinSingleKeyGain, (client, keys) => client.GetAsync(Pick(keys))),
+        .. ForLibrary("put", "Put", MinSingleKeyGain, (client, keys) => client.PutAsync(Pick(keys), Value)),
+        .. ForLibrary("transaction", "Transaction of two puts with one hash tag", MinMultiKeyGain, TransactAsync),
+        .. ForLibrary("pipeline", $"Batch of {Depth} puts", MinMultiKeyGain, PutBatchAsync),
         ForStandalone("put", "`SET`", keys => CreateSets(keys, 1)),
         ForStandalone("transaction", "`MSET` of two unrelated keys", keys =>
             Single("MSET", Pick(keys), Value, Pick(keys), Value)
         ),
         ForStandalone("pipeline", $"Pipeline of {Depth} `SET`s", keys => CreateSets(keys, Depth)),
     ];
+
+    /// <summary>Gets a value indicating whether the callers of only one cell run at a time.</summary>
+    public bool LoadsCellsInTurn { get; init; }
 
     public async Task<Sample> MeasureAsync(CellCluster cluster, TimeSpan time)
     {
@@ -64,10 +67,16 @@ internal sealed record CellLoad(
             [Sample.Failures] = failed,
         };
 
-        Task RunAsync(TimeSpan duration)
+        async Task RunAsync(TimeSpan duration)
+        {
+            foreach (var callers in cluster.Callers.Chunk(LoadsCellsInTurn ? RequestLoad.Callers : cluster.Callers.Count))
+                await RunCallersAsync(callers, duration * callers.Length / cluster.Callers.Count);
+        }
+
+        Task RunCallersAsync(CellCaller[] callers, TimeSpan duration)
         {
             var clock = Stopwatch.StartNew();
-            return Task.WhenAll(cluster.Callers.Select(RepeatAsync));
+            return Task.WhenAll(callers.Select(RepeatAsync));
 
             async Task RepeatAsync(CellCaller caller)
             {
@@ -88,8 +97,16 @@ internal sealed record CellLoad(
     private static CellLoad ForStandalone(string id, string title, Func<string[], string[][]> create) =>
         new($"standalone-{id}", "Standalone Redis", title, null, caller => PipelineAsync(caller.Standalone, create(caller.Keys)));
 
-    private static CellLoad ForLibrary(string id, string title, double minGain, Func<CellCaller, Task> send) =>
-        new($"dotnet-{id}", ".NET", title, minGain, async caller =>
+    // The second load is a control without a target. It shows the cost of a request if the cells do not share a processor.
+    private static CellLoad[] ForLibrary(string id, string title, double minGain, Func<FirecloudClient, string[], Task> send)
+    {
+        var load = Create($"dotnet-{id}", ".NET", title, minGain, caller => send(caller.Library, caller.Keys));
+        var control = Create($"turns-{id}", ".NET, cells in turn", title, null, caller => send(caller.Library, caller.CellKeys));
+        return [load, control with { LoadsCellsInTurn = true }];
+    }
+
+    private static CellLoad Create(string id, string client, string title, double? minGain, Func<CellCaller, Task> send) =>
+        new(id, client, title, minGain, async caller =>
         {
             try
             {
@@ -107,13 +124,13 @@ internal sealed record CellLoad(
 
     private static string[][] Single(params string[] command) => [command];
 
-    private static Task PutBatchAsync(CellCaller caller) =>
-        CellCluster.PutAsync(caller.Library, Random.Shared.GetItems(caller.Keys, Depth).Distinct());
+    private static Task PutBatchAsync(FirecloudClient client, string[] keys) =>
+        CellCluster.PutAsync(client, Random.Shared.GetItems(keys, Depth).Distinct());
 
-    private static Task TransactAsync(CellCaller caller)
+    private static Task TransactAsync(FirecloudClient client, string[] keys)
     {
-        var key = Pick(caller.Keys);
-        return caller.Library.TransactAsync(transaction =>
+        var key = Pick(keys);
+        return client.TransactAsync(transaction =>
         {
             transaction.Put(key, Value);
             transaction.Put(CellCluster.GetRelatedKey(key), Value);
