@@ -94,7 +94,6 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         Task WriteWithClientAsync() => Task.WhenAll(Enumerable.Range(0, 50).Select(i => client.PutAsync($"key {i}", "v")));
     }
 
-    // Every tenth value is larger than the values that a quorum read returns to another member.
     // Repeats a transaction on two shards until it commits through the log. The first runs can meet a change of the epoch.
     private static async Task AssertCommitsThroughLogAsync(InProcessCluster cluster, int cell)
     {
@@ -112,6 +111,7 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         long CountLoggedCommits() => nodes.Sum(node => cluster.Node(node).Counters.Transactions!.LoggedCommits);
     }
 
+    // Every tenth value is larger than the values that a quorum read returns to another member.
     private static string GetValue(int index) => $"{index}".PadRight(index % 10 == 0 ? 5000 : 0, '.');
 
     private static async Task WriteKeysAsync(InProcessCluster cluster)

@@ -4,6 +4,7 @@ using System.Buffers.Binary;
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Extensions;
+using Firecloud.Testing;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
@@ -154,17 +155,24 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     [Fact]
     public async Task Cache_entry_with_a_sliding_expiration_expires_only_when_idle()
     {
-        await _cache.SetAsync(_key, [7], new DistributedCacheEntryOptions { SlidingExpiration = TimeSpan.FromSeconds(1) });
+        // A single node never changes owners, which could lengthen the expiration.
+        await using var cluster = await FirecloudTestCluster.StartAsync();
+        await using var services = new ServiceCollection()
+            .AddFirecloud(cluster.ConnectionString)
+            .AddFirecloudCache()
+            .BuildServiceProvider();
+        var cache = services.GetRequiredService<IDistributedCache>();
+        await cache.SetAsync(_key, [7], new DistributedCacheEntryOptions { SlidingExpiration = TimeSpan.FromMinutes(10) });
         for (var i = 0; i < 8; i++)
         {
-            await Task.Delay(300);
+            cluster.Clock.Advance(TimeSpan.FromMinutes(6));
             if (i % 2 == 0)
-                Assert.Equal([7], await _cache.GetAsync(_key));
+                Assert.Equal([7], await cache.GetAsync(_key));
             else
-                await _cache.RefreshAsync(_key);
+                await cache.RefreshAsync(_key);
         }
-        await Task.Delay(1500);
-        Assert.Null(await _cache.GetAsync(_key));
+        cluster.Clock.Advance(TimeSpan.FromMinutes(11));
+        Assert.Null(await cache.GetAsync(_key));
     }
 
     [Fact]

@@ -22,23 +22,15 @@ public sealed class PendingLoginTests : IDisposable
     private static readonly (string Password, PasswordHash Hash) Generated = PasswordHash.Generate();
 
     private readonly PasswordCheckQueue _checks = new();
-    private readonly TaskCompletionSource<bool> _slowCheck = new();
     private readonly TaskCompletionSource<LoginResult> _firstAudit = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly UserTable _table = new([new("app", [Generated.Hash, ChosenHash], AccessLevel.Write, [])]);
     private readonly UserRegistry _users;
+    private TaskCompletionSource<bool>? _slowCheck;
 
     public PendingLoginTests()
     {
         _users = new UserRegistry(_table, new FakeTimeProvider(), _checks);
-        var started = new TaskCompletionSource();
-        _ = _checks.TryEnqueueAsync("slow", new LoginSource("other"), Block);
-        started.Task.Wait();
-
-        bool Block()
-        {
-            started.SetResult();
-            return _slowCheck.Task.Result;
-        }
+        BlockQueue();
     }
 
     public void Dispose() => UnblockQueue();
@@ -74,9 +66,9 @@ public sealed class PendingLoginTests : IDisposable
 
         UnblockQueue();
         Assert.NotNull((await _firstAudit.Task.WaitAsync(Deadline)).User);
-        var retry = LogInAsync(Chosen);
-        Assert.True(retry.IsCompleted);
-        Assert.NotNull((await retry).User);
+        // The retry can pass a blocked queue only if it needs no check.
+        BlockQueue();
+        Assert.NotNull((await LogInAsync(Chosen)).User);
     }
 
     [Fact]
@@ -121,7 +113,21 @@ public sealed class PendingLoginTests : IDisposable
         Assert.Equal("+OK", await login);
     }
 
-    private void UnblockQueue() => _slowCheck.TrySetResult(false);
+    private void BlockQueue()
+    {
+        var started = new TaskCompletionSource();
+        var check = _slowCheck = new TaskCompletionSource<bool>();
+        _ = _checks.TryEnqueueAsync("slow", new LoginSource("other"), Block);
+        started.Task.Wait();
+
+        bool Block()
+        {
+            started.SetResult();
+            return check.Task.Result;
+        }
+    }
+
+    private void UnblockQueue() => _slowCheck?.TrySetResult(false);
 
     private Task<bool[]> FillQueueAsync() =>
         Task.WhenAll(
