@@ -37,16 +37,18 @@ internal sealed record CollectionOperation : Operation
         };
 
     /// <summary>
-    /// Creates an operation that edits a list. If the function returns its argument, the operation reports a failed condition.
+    /// Creates an operation that edits a list or a stream. If the function returns its argument, the operation reports a failed condition.
     /// </summary>
-    public static CollectionOperation EditList(Func<TreeCollection, TreeCollection> edit) =>
+    public static CollectionOperation Edit(ValueKind type, Func<TreeCollection, TreeCollection> edit) =>
         new()
         {
             Kind = OperationKind.Update,
             Update = SetValue,
-            Type = ValueKind.List,
+            Type = type,
             Editor = edit,
         };
+
+    public static CollectionOperation EditList(Func<TreeCollection, TreeCollection> edit) => Edit(ValueKind.List, edit);
 
     /// <summary>
     /// Creates an operation that overwrites a key with a collection. It deletes the key if there are no elements.
@@ -84,8 +86,8 @@ internal sealed record CollectionOperation : Operation
             return result with { Outcome = Outcome.NotANumber };
         Invariant.That(result.Value is null || !ValueKinds.IsTree(result.ValueKind));
         Reader!(
-            Type == ValueKind.List
-                ? new TreeCollection(default, ValueKind.List, null, new PageSet(null, AnyLimits))
+            Type is { } type && ValueKinds.IsTree(type)
+                ? new TreeCollection(default, type, null, new PageSet(null, AnyLimits))
                 : new FlatCollection(Type ?? (result.Value is null ? ValueKind.Set : result.ValueKind), result.Value)
         );
         return result;

@@ -1,11 +1,12 @@
 // Each index is a B+-tree. The first index of a hash, set or sorted set maps (name hash, name) to the element's value or score. A
-// sorted set has a second index, keyed by (score, name). The entries of a list have empty keys.
+// sorted set has a second index, keyed by (score, name). The entries of a list have empty keys. The records of a stream are
+// keyed by their names alone.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>A list or a large collection, stored in B+-trees. The methods that change it return a new collection.</summary>
+/// <summary>A list, a stream or a large collection, stored in B+-trees. Each change returns a new collection.</summary>
 /// <param name="key">The key of the collection.</param>
 /// <param name="type">The type of the collection.</param>
 /// <param name="root">The root, or null for an empty collection.</param>
@@ -31,6 +32,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public override long Count => _indexes[0].Count;
 
+    private bool HasHashedNames => type is not (ValueKind.List or ValueKind.Stream);
+
     public override CollectionMember? Find(byte[] name) => Find([name])[0];
 
     public override CollectionMember?[] Find(IReadOnlyList<byte[]> names)
@@ -40,7 +43,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         var seeker = new TreeSeeker(_reader, _indexes[ByName]);
         for (var i = 0; i < found.Length; i++)
         {
-            if (seeker.Seek(IndexKeys.ForName(names[i])).Entry is { } entry)
+            if (seeker.Seek(ToIndexKey(names[i])).Entry is { } entry)
                 found[i] = ToMember(ByName, entry);
         }
         pages.ThrowIfMissing();
@@ -70,6 +73,12 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public override long GetRank(CollectionMember member) => Seek(ByScore, IndexKeys.ForScore(member.Score, member.Name));
 
+    /// <summary>Returns the number of a stream's records that sort before a key.</summary>
+    public long GetPosition(byte[] recordKey) => Seek(ByName, recordKey);
+
+    /// <summary>Returns a stream's records at the positions [start, end).</summary>
+    public CollectionMember[] GetRange(long start, long end) => start < end ? GetRange(ByName, start, end) : [];
+
     public override CollectionMember[] GetAt(IReadOnlyList<long> positions)
     {
         pages.CountSelection(key, positions.Count);
@@ -81,12 +90,12 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     public override ArraySegment<CollectionMember> Scan(ulong cursor, long count, out ulong next)
     {
         var start =
-            type == ValueKind.List ? (long)Math.Min(cursor, (ulong)Count)
+            !HasHashedNames ? (long)Math.Min(cursor, (ulong)Count)
             : cursor > IndexKeys.MaxHash ? Count
             : Seek(ByName, IndexKeys.ForHash(cursor));
         var end = start + Math.Min(count, Math.Min(Count - start, CountElementsIn(MaxScanBytes)));
         next = (ulong)end;
-        if (type != ValueKind.List && end < Count)
+        if (HasHashedNames && end < Count)
         {
             // Include all elements with the same hash as the last one, because a cursor cannot point between them.
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
@@ -225,7 +234,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         foreach (var (_, _, entry) in changes)
         {
             var bytes =
-                Math.Max(0, entry.Key.Count - IndexKeys.HashBytes) + (type == ValueKind.SortedSet ? 0 : entry.Value.Count);
+                Math.Max(0, entry.Key.Count - (HasHashedNames ? IndexKeys.HashBytes : 0)) + (type == ValueKind.SortedSet ? 0 : entry.Value.Count);
             totalBytes += bytes;
             if (bytes > maxBytes)
                 throw new CollectionRefusedException(
@@ -289,16 +298,20 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         return members;
     }
 
+    private ArraySegment<byte> ToIndexKey(ArraySegment<byte> name) => HasHashedNames ? IndexKeys.ForName(name) : name;
+
     private TreeEntry ToEntry(int index, in CollectionMember member) =>
         index == ByScore
             ? new(IndexKeys.ForScore(member.Score, member.Name), default)
-            : new(IndexKeys.ForName(member.Name), CollectionValue.GetField(member, type));
+            : new(ToIndexKey(member.Name), CollectionValue.GetField(member, type));
 
     private CollectionMember ToMember(int index, in TreeEntry entry)
     {
         pages.SelectedBytes += entry.Key.Count + entry.Value.Count;
         if (type == ValueKind.List)
             return new(entry.Value, 1);
+        if (type == ValueKind.Stream)
+            return new(entry.Key, 1) { Value = entry.Value };
         if (index == ByScore)
             return new(Score: IndexKeys.GetScore(entry.Key), Name: entry.Key[CollectionValue.ScoreBytes..]);
         return entry.Key.Count >= IndexKeys.HashBytes

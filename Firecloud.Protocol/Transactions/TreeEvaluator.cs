@@ -183,7 +183,7 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         if (minBytes == 0)
             return key.Run(Operation.Delete(), 0);
         var flat =
-            type != ValueKind.List && minBytes <= maxValueBytes ? CollectionValue.Encode(type, put.Members.ToArray()) : null;
+            !ValueKinds.IsTree(type) && minBytes <= maxValueBytes ? CollectionValue.Encode(type, put.Members.ToArray()) : null;
         return flat is null || TreeRoot.IsNeededFor(flat, maxValueBytes)
             ? Store(key, put, TreeOperations.Fill(new TreeCollection(key.Key, type, null, Pages), put.Members))
             : key.Run(put with { Value = flat, ValueKind = type }, maxValueBytes);

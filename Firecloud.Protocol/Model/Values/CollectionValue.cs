@@ -93,13 +93,13 @@ internal static class CollectionValue
 
     /// <summary>Creates a member from its name and the result of <see cref="GetField"/>.</summary>
     public static CollectionMember CreateMember(ArraySegment<byte> name, ArraySegment<byte> field, ValueKind type) =>
-        type == ValueKind.Hash ? new(name, 1) { Value = field } : new(name, ReadScore(field));
+        type is ValueKind.Hash or ValueKind.Stream ? new(name, 1) { Value = field } : new(name, ReadScore(field));
 
     /// <summary>Returns the bytes stored with a member's name: a hash field's value, a score, or nothing for a set.</summary>
     public static ArraySegment<byte> GetField(in CollectionMember member, ValueKind type) =>
         type switch
         {
-            ValueKind.Hash => member.Value,
+            ValueKind.Hash or ValueKind.Stream => member.Value,
             ValueKind.SortedSet => EncodeScore(member.Score),
             _ => ArraySegment<byte>.Empty,
         };

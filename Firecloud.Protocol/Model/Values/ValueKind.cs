@@ -29,4 +29,7 @@ internal enum ValueKind : byte
 
     /// <summary>The value is the <see cref="TreeRoot"/> of a large sorted set.</summary>
     SortedSetTree = 7,
+
+    /// <summary>The value is the <see cref="TreeRoot"/> of a stream.</summary>
+    Stream = 8,
 }

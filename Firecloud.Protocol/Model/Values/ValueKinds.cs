@@ -4,11 +4,11 @@ namespace Firecloud.Protocol.Model;
 internal static class ValueKinds
 {
     /// <summary>The type with the highest number.</summary>
-    public const ValueKind Highest = ValueKind.SortedSetTree;
+    public const ValueKind Highest = ValueKind.Stream;
 
     /// <summary>Returns true if a value of this kind is a <see cref="TreeRoot"/>.</summary>
     public static bool IsTree(ValueKind kind) =>
-        kind is ValueKind.List or ValueKind.HashTree or ValueKind.SetTree or ValueKind.SortedSetTree;
+        kind is ValueKind.List or ValueKind.HashTree or ValueKind.SetTree or ValueKind.SortedSetTree or ValueKind.Stream;
 
     /// <summary>
     /// Returns the user-visible type, which does not depend on whether a collection is stored as one value or as a B+-tree.
@@ -40,6 +40,7 @@ internal static class ValueKinds
             ValueKind.Hash => "hash",
             ValueKind.Set => "set",
             ValueKind.SortedSet => "zset",
+            ValueKind.Stream => "stream",
             _ => "string",
         };
 
