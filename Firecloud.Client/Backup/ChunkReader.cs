@@ -24,7 +24,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     public async IAsyncEnumerable<BackupRecord> ReadAsync(BackupRecord record)
     {
         var root = TreeRoot.Decode(record.ValueKind, record.Value);
-        var chunks = new Chunks(record, TreeRoot.GetCount(record.Value));
+        var count = record.ValueKind == ValueKind.Stream ? await CountStreamAsync(record, root).ConfigureAwait(false) : root.Count;
+        var chunks = new Chunks(record, count);
         await foreach (var leaf in ReadLeavesAsync(record, root.Id, root.Indexes[0]).ConfigureAwait(false))
         {
             foreach (var chunk in chunks.Add(GetEntries(leaf)))
@@ -40,11 +41,14 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     public async IAsyncEnumerable<BackupRecord> SalvageAsync(Key key, Action<long, long> onCounted)
     {
         if (await GetAsync(key).ConfigureAwait(false) is not { IsRoot: true } record)
-            throw Refuse("is not a list or a large collection. Export it with --prefix.");
+            throw Refuse("is not a list, a stream or a large collection. Export it with --prefix.");
         using var entries = new Spool();
         var intact = 0L;
+        var stream = record.ValueKind == ValueKind.Stream ? new StreamValidator() : null;
         await foreach (var entry in ReadIntactEntriesAsync(record).ConfigureAwait(false))
         {
+            if (stream?.Validate(new(entry.Key, 1) { Value = entry.Value }) is not null)
+                continue;
             entries.WriteEntry(entry);
             intact++;
         }
@@ -53,9 +57,15 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
             throw Refuse("was modified concurrently. Stop its writers, and try again.");
         if (intact == 0)
             throw Refuse("has no intact element. Delete it, or restore it from a backup.");
+        if (stream?.EndError is not null)
+        {
+            var metadata = new StreamMetadata(stream.LastEntryId, default, stream.EntryCount).Encode();
+            entries.WriteEntry(new(metadata.Name, metadata.Value));
+            intact++;
+        }
         foreach (var chunk in new Chunks(record, intact).Add(entries.ReadEntries()))
             yield return chunk;
-        onCounted(intact, TreeRoot.GetCount(record.Value));
+        onCounted(stream?.EntryCount ?? intact, TreeRoot.GetCount(record.Value));
 
         FirecloudRefusedException Refuse(string problem) => new($"The key {Escaping.Word(key.Bytes)} {problem}");
     }
@@ -87,12 +97,12 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
             var (state, spool) = record.IsRoot ? await TakeSnapshotAsync(record).ConfigureAwait(false) : (record, null);
             using (spool)
             {
-                if (state is { IsRoot: false })
+                if (state is not null && spool is null)
                     yield return state;
                 var offset = 0L;
                 foreach (var elements in spool?.Read() ?? [])
                 {
-                    var chunk = state! with { Value = elements, Offset = offset, Count = TreeRoot.GetCount(state.Value) };
+                    var chunk = state! with { Value = elements, Offset = offset };
                     offset = chunk.EndOffset;
                     yield return chunk;
                 }
@@ -101,7 +111,7 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     }
 
     // Reads one consistent version of a key. Returns its record, or null if the key was deleted. If the record is a B-tree root,
-    // also returns a buffer with the collection's chunks.
+    // instead returns one of the collection's chunks and a buffer with the values of all of them.
     private async Task<(BackupRecord? State, Spool? Spool)> TakeSnapshotAsync(BackupRecord root)
     {
         var key = new Key(root.Key);
@@ -110,8 +120,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         {
             for (var attempt = 1; ; attempt++)
             {
-                if (await TrySpoolAsync(root).ConfigureAwait(false) is { } spool)
-                    return (root, spool);
+                if (await TrySpoolAsync(root).ConfigureAwait(false) is { } snapshot)
+                    return snapshot;
                 if (attempt == 1)
                 {
                     var shard = key.Shard(
@@ -189,14 +199,45 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
                 )
         );
 
-    private async Task<Spool?> TrySpoolAsync(BackupRecord root)
+    // Chunks omit the index at the end of a stream, because a restore derives it from the pending entries.
+    private async Task<long> CountStreamAsync(BackupRecord record, TreeRoot root)
+    {
+        var pages = new PageSet(null, client.Transactions.Limits);
+        var tree = new TreeCollection(new Key(record.Key), ValueKind.Stream, root, pages);
+        while (true)
+        {
+            try
+            {
+                pages.BeginOperation(long.MaxValue);
+                var count = tree.GetPosition(StreamRecords.GetPrefix(StreamTag.PendingByConsumer));
+                return count > 0 ? count : throw new MalformedBytesException("The stream has no metadata.");
+            }
+            catch (PagesMissingException)
+            {
+                var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), AttemptTimeoutMs);
+                await SendAsync(gets).ConfigureAwait(false);
+                foreach (var (request, result) in gets.Requests.Zip(gets.Results))
+                    pages.Add(request.Key, result);
+            }
+            catch (CollectionRefusedException e)
+            {
+                throw new MalformedBytesException(e.Message);
+            }
+        }
+    }
+
+    private async Task<(BackupRecord? Chunk, Spool Spool)?> TrySpoolAsync(BackupRecord root)
     {
         var spool = new Spool();
         try
         {
+            BackupRecord? last = null;
             await foreach (var chunk in ReadAsync(root).ConfigureAwait(false))
+            {
                 spool.Write(chunk.Value);
-            return spool;
+                last = chunk;
+            }
+            return (last, spool);
         }
         catch (Exception e)
         {

@@ -8,7 +8,7 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>Splits a large collection into chunks whose boundaries do not depend on its page layout.</summary>
 /// <param name="root">The record that holds the collection's B-tree root.</param>
-/// <param name="total">The number of elements that will be added.</param>
+/// <param name="total">The number of elements in all chunks. Any further entries are ignored.</param>
 internal sealed class Chunks(BackupRecord root, long total)
 {
     /// <summary>The maximum size of a chunk that has more than one element, in bytes.</summary>
@@ -21,6 +21,7 @@ internal sealed class Chunks(BackupRecord root, long total)
     private const int MaxElementBytes = 8 << 20;
 
     private readonly ArrayBufferWriter<byte> _elements = new();
+    private readonly ChunkValidator _validator = new();
     private long _offset;
     private int _count;
 
@@ -52,7 +53,7 @@ internal sealed class Chunks(BackupRecord root, long total)
     /// <exception cref="MalformedBytesException">An element is invalid.</exception>
     public IEnumerable<BackupRecord> Add(IEnumerable<TreeEntry> entries)
     {
-        foreach (var entry in entries)
+        foreach (var entry in entries.TakeWhile(_ => _offset + _count < total))
         {
             var (name, value) = ToElement(entry);
             if (!IsValid(root.ValueKind, name, value))
@@ -63,23 +64,24 @@ internal sealed class Chunks(BackupRecord root, long total)
             HashValue.WriteField(_elements, name, value);
             _count++;
         }
-        if (_offset + _count == total)
+        if (_count > 0 && _offset + _count == total)
             yield return Take();
     }
 
     private static int GetElementBytes(ValueKind kind, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value) =>
-        name.Length + (kind == ValueKind.HashTree ? value.Length : 0);
+        name.Length + (kind is ValueKind.HashTree or ValueKind.Stream ? value.Length : 0);
 
     private static bool IsValid(ValueKind kind, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value) =>
         GetElementBytes(kind, name, value) <= MaxElementBytes
         && (
             kind == ValueKind.SortedSetTree
                 ? value.Length == CollectionValue.ScoreBytes && !double.IsNaN(CollectionValue.ReadScore(value))
-                : kind == ValueKind.HashTree || value.IsEmpty
+                : kind is ValueKind.HashTree or ValueKind.Stream || value.IsEmpty
         );
 
     private (ArraySegment<byte> Name, ArraySegment<byte> Value) ToElement(TreeEntry entry) =>
         root.ValueKind == ValueKind.List ? (entry.Value, entry.Key)
+        : root.ValueKind == ValueKind.Stream ? (entry.Key, entry.Value)
         : entry.Key.Count >= IndexKeys.HashBytes ? (entry.Key[IndexKeys.HashBytes..], entry.Value)
         : throw new MalformedBytesException("An element has no hash.");
 
@@ -89,6 +91,7 @@ internal sealed class Chunks(BackupRecord root, long total)
         _elements.ResetWrittenCount();
         _offset += _count;
         _count = 0;
-        return chunk;
+        // A chunk that the reader rejects would make the whole file unreadable.
+        return _validator.Validate(chunk) is { } error ? throw new MalformedBytesException(error) : chunk;
     }
 }

@@ -3,7 +3,6 @@ using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
-using System.Text.Unicode;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Ranges;
@@ -152,7 +151,7 @@ internal static class FirecloudLines
         using (var json = new Utf8JsonWriter(line, WriterOptions))
         {
             json.WriteStartObject();
-            WriteBytes(json, "key", record.Key);
+            ValueFormat.WriteBytes(json, "key", record.Key);
             if (record.IsChunk)
             {
                 var type = ValueKinds.ToType(record.ValueKind);
@@ -188,6 +187,11 @@ internal static class FirecloudLines
         catch (JsonException e)
         {
             throw new ImportLineException(lineNumber, $"The line is not valid JSON: {e.Message}");
+        }
+        // The parser validates a string only when it is read.
+        catch (InvalidOperationException)
+        {
+            throw new ImportLineException(lineNumber, "The line contains an unpaired surrogate or invalid UTF-8. Save the file as UTF-8.");
         }
     }
 
@@ -229,6 +233,9 @@ internal static class FirecloudLines
                 case "elements" or "elementsBase64":
                     value = ReadContent(value, property, kind = ValueKind.List, lineNumber);
                     break;
+                case "entries":
+                    value = ReadContent(value, property, kind = ValueKind.Stream, lineNumber);
+                    break;
                 case "offset":
                     offset = ReadElementCount(property, min: 0, lineNumber);
                     break;
@@ -269,7 +276,7 @@ internal static class FirecloudLines
                 "\"offset\" requires \"count\", and \"count\" requires a collection instead of a string."
             );
         return count > 0 ? record with { ValueKind = ValueKinds.ToTree(kind), Offset = offset, Count = count }
-            : kind == ValueKind.List ? record with { Count = HashValue.CountFields(value) }
+            : ValueKinds.IsTree(kind) ? record with { Count = HashValue.CountFields(value) }
             : kind != ValueKind.String ? record with { Value = SortFields(value) }
             : record;
     }
@@ -279,7 +286,7 @@ internal static class FirecloudLines
             lineNumber,
             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
                 + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, elements, "
-                + $"elementsBase64, offset, count, {ExpiryName} and {LeaseName}."
+                + $"elementsBase64, entries, offset, count, {ExpiryName} and {LeaseName}."
         );
 
     private static void CheckDeclaredType(ValueKind? declaredKind, ValueKind kind, long lineNumber)
@@ -288,7 +295,8 @@ internal static class FirecloudLines
             throw new ImportLineException(
                 lineNumber,
                 "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
-                    + "a zset requires \"scores\", a list requires \"elements\", and a string requires \"value\"."
+                    + "a zset requires \"scores\", a list requires \"elements\", a stream requires \"entries\", "
+ + "and a string requires \"value\"."
             );
     }
 
@@ -305,7 +313,7 @@ internal static class FirecloudLines
             .FirstOrDefault(kind => text == $"\"{ValueKinds.GetName(kind!.Value)}\"")
             ?? throw new ImportLineException(
                 lineNumber,
-                "\"type\" is not a known type. Specify \"string\", \"hash\", \"list\", \"set\" or \"zset\"."
+                "\"type\" is not a known type. Specify \"string\", \"hash\", \"list\", \"set\", \"zset\" or \"stream\"."
             );
     }
 
@@ -326,6 +334,7 @@ internal static class FirecloudLines
                 [
                     .. property.Value.EnumerateArray().Select(m => (Decode(m.GetString()), Array.Empty<byte>())),
                 ],
+                ValueKind.Stream => [.. property.Value.EnumerateArray().Select(StreamJson.Read).Select(r => (r.Name.ToArray(), r.Value.ToArray()))],
                 _ => [.. property.Value.EnumerateObject().Select(m => (Decode(m.Name), ReadScore(m.Value)))],
             };
             var output = new ArrayBufferWriter<byte>();
@@ -345,6 +354,7 @@ internal static class FirecloudLines
             {
                 ValueKind.Hash => $"an object whose names and values are {strings}",
                 ValueKind.Set or ValueKind.List => $"an array of {strings}",
+                ValueKind.Stream => """an array of stream records, such as {"id":"1-0","fields":["name","value"]}""",
                 _ => $"an object whose names are {strings} and whose values are numbers, \"inf\" or \"-inf\"",
             };
             throw new ImportLineException(lineNumber, $"\"{property.Name}\" is not {expected}.");
@@ -389,14 +399,6 @@ internal static class FirecloudLines
                 lineNumber,
                 "\"version\" is not a version string. Use a value from an export, for example \"1.4.0.9f3c.17\", or remove the field."
             );
-
-    private static void WriteBytes(Utf8JsonWriter json, string name, byte[] bytes)
-    {
-        if (Utf8.IsValid(bytes))
-            json.WriteString(name, bytes);
-        else
-            json.WriteBase64String(name + "Base64", bytes);
-    }
 
     private static byte[] ReadBytesField(byte[]? existing, JsonProperty property, long lineNumber)
     {

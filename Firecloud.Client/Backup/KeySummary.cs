@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
@@ -57,7 +58,12 @@ internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long 
                 _hash.Reset();
                 _summary = new(0, record.ExpiresAt, record.LeaseMs, ValueKinds.ToType(record.ValueKind));
             }
-            if (record.IsChunk && record.ValueKind != ValueKind.List)
+            if (record.ValueKind == ValueKind.Stream)
+            {
+                foreach (var element in CollectionValue.Decode(record.Value, ValueKind.Stream))
+                    Append(element.Name, ToComparable(element).Value);
+            }
+            else if (record.IsChunk && record.ValueKind != ValueKind.List)
             {
                 _elements ??= new EntrySorter();
                 foreach (var element in CollectionValue.Decode(record.Value, ValueKind.Hash))
@@ -70,16 +76,30 @@ internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long 
             if (record.EndOffset < record.Count)
                 return null;
             foreach (var element in _elements?.Read() ?? [])
-            {
-                _field.ResetWrittenCount();
-                HashValue.WriteField(_field, element.Key, element.Value);
-                _hash.Append(_field.WrittenSpan);
-            }
+                Append(element.Key, element.Value);
             _elements?.Dispose();
             _elements = null;
             return _summary with { Digest = _hash.GetCurrentHashAsUInt128() };
         }
 
         public void Dispose() => _elements?.Dispose();
+
+        // Clears the times, which Redis reports only as idle times, and the statistics that it lacks before version 7.
+        private static CollectionMember ToComparable(CollectionMember record) =>
+            (StreamTag)record.Name[0] switch
+            {
+                StreamTag.Metadata => (StreamMetadata.Decode(record) with { MaxDeletedId = default, EntriesAdded = 0 }).Encode(),
+                StreamTag.Group => (StreamGroup.Decode(record) with { EntriesRead = 0 }).Encode(),
+                StreamTag.Consumer => record with { Value = default },
+                StreamTag.Pending => (StreamPendingEntry.Decode(record) with { DeliveredAtMs = 0 }).Encode(),
+                _ => record,
+            };
+
+        private void Append(ReadOnlySpan<byte> name, ReadOnlySpan<byte> value)
+        {
+            _field.ResetWrittenCount();
+            HashValue.WriteField(_field, name, value);
+            _hash.Append(_field.WrittenSpan);
+        }
     }
 }

@@ -95,6 +95,27 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         builder.CompleteIndex();
     }
 
+    // Yields the records of a stream, which are already in order, and then the index of its pending entries.
+    private static async IAsyncEnumerable<TreeEntry> IndexStreamAsync(IAsyncEnumerable<byte[]> chunks, TreeBuilder builder)
+    {
+        using var byConsumer = new EntrySorter();
+        await foreach (var record in chunks.SelectMany(chunk => CollectionValue.Decode(chunk, ValueKind.Stream)).ConfigureAwait(false))
+        {
+            var tag = (StreamTag)record.Name[0];
+            if (tag != StreamTag.Entry)
+                builder.StateCount++;
+            if (tag == StreamTag.Pending)
+                byConsumer.Add(new TreeEntry(StreamPendingEntry.Decode(record).EncodeIndex().Name, default));
+            yield return new TreeEntry(record.Name, record.Value);
+        }
+        foreach (var entry in byConsumer.Read())
+        {
+            builder.StateCount++;
+            yield return entry;
+        }
+        builder.CompleteIndex();
+    }
+
     private async Task WriteAllAsync(IAsyncEnumerable<(Key, Operation)> puts, ProgressStep counter)
     {
         var writer = new BulkWriter(SendAsync, IsRetried, counter)
@@ -180,7 +201,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
 
         async IAsyncEnumerable<TreePage> BuildPagesAsync()
         {
-            var entries = SortAsync(ReadChunksAsync(), ValueKinds.ToType(first.ValueKind), builder);
+            var entries = first.ValueKind == ValueKind.Stream ? IndexStreamAsync(ReadChunksAsync(), builder) : SortAsync(ReadChunksAsync(), ValueKinds.ToType(first.ValueKind), builder);
             await foreach (var entry in entries.ConfigureAwait(false))
             {
                 builder.Add(entry);

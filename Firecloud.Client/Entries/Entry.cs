@@ -41,7 +41,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// <summary>Gets the data type of the value.</summary>
     public EntryType Type => (EntryType)ValueKinds.ToType(ValueKind);
 
-    /// <summary>Gets the number of elements of a hash, set, sorted set or list, or null for a string.</summary>
+    /// <summary>Gets the number of elements of a collection or entries of a stream, or null for a string.</summary>
     public long? Count =>
         Type == EntryType.String ? null
         : IsSummary ? TreeRoot.GetCount(StoredBytes.Span)
@@ -49,7 +49,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 
     /// <summary>
     /// Gets a value indicating whether the entry contains only the collection's type and element count. This is the case for
-    /// lists and large collections. Read their elements with <see cref="IFirecloudClient.ElementsAsync"/>.
+    /// lists, streams and large collections. Read their elements with <see cref="IFirecloudClient.ElementsAsync"/>.
     /// </summary>
     public bool IsSummary => ValueKinds.IsTree(ValueKind);
 

@@ -20,4 +20,7 @@ public enum EntryType
 
     /// <summary>The value is a sequence of elements, which may repeat.</summary>
     List = 4,
+
+    /// <summary>The value is a Redis stream, which is a sequence of entries with ascending IDs.</summary>
+    Stream = 8,
 }

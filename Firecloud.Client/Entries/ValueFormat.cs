@@ -54,7 +54,8 @@ internal static class ValueFormat
 
     /// <summary>
     /// Writes some or all elements of a collection to the current JSON object. The properties are "type" and one of "fields",
-    /// "members", "scores" and, for a list, "elements". That name ends in "Base64" unless all bytes are valid UTF-8.
+    /// "members", "scores" and, for a list, "elements". That name ends in "Base64" unless all bytes are valid UTF-8. A stream has
+    /// "entries" (see <see cref="StreamJson"/>).
     /// </summary>
     /// <param name="json">The writer.</param>
     /// <param name="type">The result of <see cref="ValueKinds.ToType"/> for the collection.</param>
@@ -97,11 +98,20 @@ internal static class ValueFormat
         json.WriteStringValueSegment(text, isFinalSegment: true);
     }
 
+    /// <summary>Writes a property as text, or with the suffix "Base64" if the bytes are not valid UTF-8.</summary>
+    public static void WriteBytes(Utf8JsonWriter json, string name, byte[] bytes)
+    {
+        if (Utf8.IsValid(bytes))
+            json.WriteString(name, bytes);
+        else
+            json.WriteBase64String(name + "Base64", bytes);
+    }
+
     private static CollectionMember[] Decode(ReadOnlySpan<byte> value, ValueKind kind) =>
         CollectionValue.Decode(value.ToArray(), kind);
 
     private static bool HasOnlyText(ValueKind type, IReadOnlyList<CollectionMember> elements) =>
-        elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));
+        type == ValueKind.Stream || elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));
 
     private static string GetContentName(ValueKind type, bool isText) =>
         type switch
@@ -109,6 +119,7 @@ internal static class ValueFormat
             ValueKind.Hash => "fields",
             ValueKind.Set => "members",
             ValueKind.List => "elements",
+            ValueKind.Stream => "entries",
             _ => "scores",
         } + (isText ? "" : "Base64");
 
@@ -123,6 +134,11 @@ internal static class ValueFormat
     // Infinite sorted-set scores are written as strings, because JSON numbers cannot represent infinity.
     private static void WriteContent(Utf8JsonWriter json, ValueKind type, IReadOnlyList<CollectionMember> elements, bool isText)
     {
+        if (type == ValueKind.Stream)
+        {
+            StreamJson.Write(json, elements);
+            return;
+        }
         if (type is ValueKind.Set or ValueKind.List)
         {
             json.WriteStartArray();
@@ -145,6 +161,6 @@ internal static class ValueFormat
         json.WriteEndObject();
     }
 
-    private static string Encode(ReadOnlySpan<byte> bytes, bool isText) =>
+    internal static string Encode(ReadOnlySpan<byte> bytes, bool isText) =>
         isText ? Encoding.UTF8.GetString(bytes) : Convert.ToBase64String(bytes);
 }

@@ -74,8 +74,8 @@ internal sealed class CollectionReader(
         );
 
     /// <summary>
-    /// Enumerates the collection in chunks. An element that exists throughout the enumeration is returned exactly once. A list is
-    /// returned as a snapshot.
+    /// Enumerates the collection in chunks. An element that exists throughout the enumeration is returned exactly once. A list or
+    /// a stream is returned as a snapshot.
     /// </summary>
     public async IAsyncEnumerable<ElementChunk> ReadChunksAsync()
     {
@@ -85,8 +85,8 @@ internal sealed class CollectionReader(
         do
         {
             chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
-            // Fail if the cursor has become invalid. The cursor of a list is an index, which any push or pop can shift.
-            if (State.Version != version && (State.ValueKind == ValueKind.List || Root?.Id != treeId))
+            // Fail if the cursor has become invalid. The cursor of a list or a stream is an index, which a write can shift.
+            if (State.Version != version && (State.ValueKind is ValueKind.List or ValueKind.Stream || Root?.Id != treeId))
                 throw Refuse(RefusalReason.Busy, "has changed, and its earlier elements are no longer stored. Read it again");
             yield return chunk;
         } while (chunk.Next != 0);

@@ -65,7 +65,7 @@ internal static class CollectionReads
         }
     }
 
-    /// <summary>Returns an entry that contains all elements of a collection. A list is returned as a JSON string.</summary>
+    /// <summary>Returns an entry that contains all elements of a collection. A list or a stream becomes a JSON string.</summary>
     public static async Task<Entry?> GetWholeEntryAsync(StoreOperations store, StoreKey key, CancellationToken token)
     {
         var reader = await CollectionReader.OpenAsync(store, key, token).ConfigureAwait(false);
@@ -74,7 +74,7 @@ internal static class CollectionReads
         var type = ValueKinds.ToType(reader.State.ValueKind);
         if (entry is not { IsSummary: true })
             return entry;
-        return type == ValueKind.List
+        return type is ValueKind.List or ValueKind.Stream
             ? new Entry(ValueFormat.ToDisplayBytes(type, elements), entry.Version)
             : new Entry(CollectionValue.Encode(type, elements.ToArray()), entry.Version) { ValueKind = type };
     }

@@ -65,17 +65,26 @@ internal sealed class RedisKeys : ITransferTarget
 
     public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step)
     {
-        await foreach (var record in records)
+        await using var source = records.GetAsyncEnumerator();
+        while (await source.MoveNextAsync())
         {
+            var record = source.Current;
             if (record.ValueKind != ValueKind.String && record.Offset == 0)
                 Send("UNLINK", record.Key, []);
-            var (command, arguments) = CreateWrite(record);
-            Send(command, record.Key, arguments);
+            if (record.ValueKind == ValueKind.Stream)
+            {
+                await WriteStreamAsync(source, step);
+            }
+            else
+            {
+                var (command, arguments) = CreateWrite(record);
+                Send(command, record.Key, arguments);
+            }
             // Set the expiration only after a collection's last chunk. If the key expired between two chunks, the later chunk
             // would recreate it.
-            if (record.ExpiresAt != 0 && record.EndOffset == record.Count)
+            if (record.ExpiresAt != 0 && source.Current.EndOffset == record.Count)
                 Send("PEXPIREAT", record.Key, [record.ExpiresAt]);
-            await AdvanceAsync(step, record.KeyCount, record.Size);
+            await AdvanceAsync(step, record.KeyCount, record.ValueKind == ValueKind.Stream ? 0 : record.Size);
         }
         await CompleteAsync(step);
     }
@@ -111,6 +120,22 @@ internal sealed class RedisKeys : ITransferTarget
     {
         var database = GetDatabase(key);
         _pending.Add(_session.SendAsync(database.Number, command, [key[database.Prefix.Length..], .. arguments]));
+    }
+
+    // Consumes all chunks of the stream that starts at the current record.
+    private async Task WriteStreamAsync(IAsyncEnumerator<BackupRecord> source, ProgressStep step)
+    {
+        using var writer = new RedisStreamWriter();
+        writer.Add(source.Current);
+        while (source.Current.EndOffset < source.Current.Count && await source.MoveNextAsync())
+            writer.Add(source.Current);
+        var database = GetDatabase(source.Current.Key);
+        var key = source.Current.Key[database.Prefix.Length..];
+        foreach (var (command, arguments) in writer.GetCommands(key, _session.HasStreamStatistics))
+        {
+            _pending.Add(_session.SendAsync(database.Number, command, arguments));
+            await AdvanceAsync(step, 0, arguments.OfType<byte[]>().Sum(argument => argument.Length));
+        }
     }
 
     private async Task AdvanceAsync(ProgressStep step, int keys, int bytes)

@@ -28,6 +28,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         ["set"] = new(ValueKind.Set, "SCARD", "SSCAN", "SMEMBERS", []),
         ["zset"] = new(ValueKind.SortedSet, "ZCARD", "ZSCAN", "ZRANGE", [0, -1, "WITHSCORES"]),
         ["list"] = new(ValueKind.List, "LLEN", "LRANGE", "LRANGE", [0, -1]),
+        ["stream"] = new(ValueKind.Stream, "XLEN", "XRANGE", "XRANGE", []),
     };
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
@@ -97,6 +98,14 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         {
             return Reject(key, "The type changed while the key was read. Run the command again.");
         }
+        catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "NOGROUP"))
+        {
+            return Reject(key, "A consumer group was deleted while the key was read. Run the command again.");
+        }
+        catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "no such key"))
+        {
+            return [];
+        }
     }
 
     private async Task<SourceRecord[]> ReadStringAsync(KeyInfo key)
@@ -154,7 +163,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         {
             var elements = HashValue.CountFields(value);
             yield return new(
-                elements == count && record.ValueKind != ValueKind.List && !TreeRoot.IsNeededFor(value, limits.MaxValueBytes)
+                elements == count && !ValueKinds.IsTree(record.ValueKind) && !TreeRoot.IsNeededFor(value, limits.MaxValueBytes)
                     ? record with
                     {
                         Value = FirecloudLines.SortFields(value),
@@ -175,13 +184,20 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     // collection use only the last value of each element.
     private async IAsyncEnumerable<(byte[] Name, byte[] Value)[]> ReadPagesAsync(KeyInfo key, CollectionType type)
     {
-        if (key.Bytes <= PageBytes)
+        if (key.Bytes <= PageBytes && type.Kind != ValueKind.Stream)
         {
             yield return ToElements(await SendAsync(type.ReadAll, [key.Name, .. type.ReadAllArguments]), type.Kind);
             yield break;
         }
         var length = (long)await SendAsync(type.Count, key.Name);
-        var pageLength = Math.Clamp(length * PageBytes / key.Bytes, 1, MaxPageElements);
+        var pageLength = Math.Clamp(length * PageBytes / Math.Max(1, key.Bytes), 1, MaxPageElements);
+        if (type.Kind == ValueKind.Stream)
+        {
+            var records = new RedisStreamReader(session, database.Number, key.Name).ReadAsync(pageLength);
+            await foreach (var chunk in records.Chunk((int)pageLength))
+                yield return chunk;
+            yield break;
+        }
         if (type.Kind == ValueKind.List)
         {
             for (var start = 0L; start < length; start += pageLength)
@@ -202,8 +218,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     private async Task<BackupRecord?> ReadExpiryAsync(KeyInfo key)
     {
         var expiry = SendAsync(session.HasExpireTime ? "PEXPIRETIME" : "PTTL", key.Name);
-        var originMs =
-            !session.HasExpireTime && await SendAsync("TIME") is var now ? (long)now[0] * 1000 + (long)now[1] / 1000 : 0;
+        var originMs = session.HasExpireTime ? 0 : await session.GetTimeMsAsync(database.Number);
         var ms = (long)await expiry;
         return ms == NoKey
             ? null

@@ -21,6 +21,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     public bool HasExpireTime { get; private set; }
 
+    // Redis 7 has introduced both features.
+    public bool HasStreamStatistics => HasExpireTime;
+
     public bool HasFieldExpiry { get; private set; }
 
     public static bool IsServerError(Exception e, string text) =>
@@ -99,6 +102,13 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         {
             throw new FirecloudRefusedException(Describe($"{command} failed in database {database}: {e.Message}"), e);
         }
+    }
+
+    /// <summary>Returns the time of the server in Unix milliseconds.</summary>
+    public async Task<long> GetTimeMsAsync(int database)
+    {
+        var now = await SendAsync(database, "TIME");
+        return ((long)now[0] * 1000) + ((long)now[1] / 1000);
     }
 
     public void Dispose() => _connection?.Dispose();

@@ -25,6 +25,9 @@ internal sealed class TreeBuilder(SizeLimits limits)
     /// <summary>Gets the total size of all pages that have been completed, in bytes.</summary>
     public long Bytes { get; private set; }
 
+    /// <summary>Gets or sets the <see cref="TreeRoot.StateCount"/> of the root.</summary>
+    public long StateCount { get; set; }
+
     /// <summary>Appends an entry to the current index. Except in a list, the keys must be distinct and ascending.</summary>
     public void Add(in TreeEntry entry)
     {
@@ -56,18 +59,19 @@ internal sealed class TreeBuilder(SizeLimits limits)
     /// </summary>
     public byte[] EncodeRoot(UInt128 treeId)
     {
+        var root = new TreeRoot(treeId, [.. _indexes]) { StateCount = StateCount };
         var maxBytes = Math.Min(TreeRoot.MaxInlineBytes, limits.MaxValueBytes);
         if (Bytes <= maxBytes && (ulong)Pages.Count == _lastPageId)
         {
             var pages = Pages.ToArray();
-            var inline = new TreeRoot(treeId, [.. _indexes.Select(index => ToInline(index, pages))]).Encode();
+            var inline = (root with { Indexes = [.. _indexes.Select(index => ToInline(index, pages))] }).Encode();
             if (inline.Length <= maxBytes)
             {
                 Pages.Clear();
                 return inline;
             }
         }
-        return new TreeRoot(treeId, [.. _indexes]).Encode();
+        return root.Encode();
     }
 
     private static TreeChild ToInline(TreeChild child, TreePage[] pages)

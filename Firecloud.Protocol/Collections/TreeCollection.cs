@@ -32,6 +32,9 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public override long Count => _indexes[0].Count;
 
+    /// <inheritdoc cref="TreeRoot.Length"/>
+    public long Length => root?.Length ?? 0;
+
     private bool HasHashedNames => type is not (ValueKind.List or ValueKind.Stream);
 
     public override CollectionMember? Find(byte[] name) => Find([name])[0];
@@ -90,10 +93,10 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     public override ArraySegment<CollectionMember> Scan(ulong cursor, long count, out ulong next)
     {
         var start =
-            !HasHashedNames ? (long)Math.Min(cursor, (ulong)Count)
+            !HasHashedNames ? (long)Math.Min(cursor, (ulong)Length)
             : cursor > IndexKeys.MaxHash ? Count
             : Seek(ByName, IndexKeys.ForHash(cursor));
-        var end = start + Math.Min(count, Math.Min(Count - start, CountElementsIn(MaxScanBytes)));
+        var end = start + Math.Min(count, Math.Min(Length - start, CountElementsIn(MaxScanBytes)));
         next = (ulong)end;
         if (HasHashedNames && end < Count)
         {
@@ -101,8 +104,10 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
             end = next > IndexKeys.MaxHash || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
         }
-        next = end < Count ? next : 0;
-        return GetRange(ByName, start, end);
+        next = end < Length ? next : 0;
+        var members = GetRange(ByName, start, end);
+        // Callers decode the entries while they write a response, when it is too late to report corruption.
+        return type == ValueKind.Stream ? Array.ConvertAll(members, member => StreamEntry.Decode(member).Encode()) : members;
     }
 
     /// <summary>Lazily enumerates the positions at which a list contains a value.</summary>
@@ -223,8 +228,26 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             indexes[i] = new TreeEditor(_reader).Apply(_indexes[i], CollectionsMarshal.AsSpan(changes[i]));
         pages.ThrowIfMissing();
         return indexes[0].Count == indexes[^1].Count
-            ? new TreeCollection(key, type, indexes[0].Count == 0 ? null : new TreeRoot(_reader.TreeId, indexes), pages)
+            ? new TreeCollection(key, type, indexes[0].Count == 0 ? null : CreateRoot(indexes, changes[0]), pages)
             : throw new MalformedBytesException("The indexes have different elements.");
+    }
+
+    private TreeRoot CreateRoot(TreeChild[] indexes, List<TreeChange> changes)
+    {
+        if (type != ValueKind.Stream)
+            return new TreeRoot(_reader.TreeId, indexes);
+        var kept = Length;
+        var added = 0;
+        foreach (var (position, removedCount, entry) in changes)
+        {
+            kept -= Math.Clamp(Length - position, 0, removedCount);
+            added += entry.Key is [(byte)StreamTag.Entry, ..] ? 1 : 0;
+        }
+        return new TreeRoot(_reader.TreeId, indexes)
+        {
+            StateCount = indexes[0].Count - kept - added,
+            HasNewEntries = added > 0 || root is { HasNewEntries: true },
+        };
     }
 
     private void ValidateSizes(List<TreeChange> changes)

@@ -61,13 +61,14 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         {
             if (!key.HasChanges)
                 continue;
-            var bytes = key.Changes.GrowthBytes;
+            // A consumer must record a delivery before it can remove the entry. That growth exempts no other write.
+            var bytes = key.Changes.OnlyConsumesStream ? Math.Min(0, key.Changes.GrowthBytes) : key.Changes.GrowthBytes;
             var removesElement = bytes < 0 && key.Read.ValueKind != ValueKind.String;
             if (removesElement && !IsBatch)
                 return true;
             var addsRecord = key.Read.Value is null && key.Changes.Current is { Value: not null, ValueKind: not ValueKind.List };
             totalBytes += addsRecord ? bytes + key.Key.Length + CommitRecord.MaxWriteOverheadBytes : bytes;
-            hasShrunk |= bytes < 0 || key.Changes.OnlySetsExpiry;
+            hasShrunk |= bytes < 0 || key.Changes.OnlySetsExpiry || key.Changes.OnlyConsumesStream;
         }
         return hasShrunk && totalBytes <= 0;
     }

@@ -73,7 +73,7 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
             var value = root.InlineBytes <= maxBytes ? (root with { Id = id }).Encode() : null;
             if (value is null || value.Length > maxBytes)
             {
-                root = new TreeRoot(id, Array.ConvertAll(root.Indexes, index => ToPage(key.Key, id, index)));
+                root = root with { Id = id, Indexes = Array.ConvertAll(root.Indexes, index => ToPage(key.Key, id, index)) };
                 value = root.Encode();
             }
             freeBytes -= value.Length - TreeRoot.MaxPagedBytes;

@@ -46,6 +46,10 @@ internal sealed class KeyTransaction
     /// <summary>Gets a value indicating whether the operations have only set an expiration.</summary>
     public bool OnlySetsExpiry => _expiry == ExpiryRule.At && ChangedTree is null && _record.Value == _initial.Value;
 
+    /// <summary>Gets a value indicating whether the operations have edited an existing stream without adding entries.</summary>
+    public bool OnlyConsumesStream =>
+        _record.ValueKind == ValueKind.Stream && ChangedTree is { HasNewEntries: false } tree && tree.Id != 0;
+
     /// <summary>Gets the conditional update that commits the changes, or null if the key's state stays the same.</summary>
     public Operation? CommitOperation
     {

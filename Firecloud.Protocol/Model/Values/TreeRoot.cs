@@ -27,6 +27,15 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     /// <summary>Gets the number of elements.</summary>
     public long Count => Indexes[0].Count;
 
+    /// <summary>Gets the number of a stream's records that follow its entries, or 0 for any other type.</summary>
+    public long StateCount { get; init; }
+
+    /// <summary>Gets the number of elements that users see. In a stream, these are the entries.</summary>
+    public long Length => Count - StateCount;
+
+    /// <summary>Gets a value indicating whether entries have been added to a stream since its root was decoded.</summary>
+    public bool HasNewEntries { get; init; }
+
     /// <summary>Gets the total size of all leaves, in bytes.</summary>
     public long Bytes => Indexes.Sum(index => index.Bytes);
 
@@ -43,7 +52,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
         flat.Length > maxValueBytes || (flat.Length > MaxInlineBytes && HashValue.CountFields(flat) > MaxFlatElements);
 
     /// <summary>
-    /// Reads the element count from the first eight bytes of an encoded root. Returns 0 if the value is too short.
+    /// Reads the <see cref="Length"/> from the first eight bytes of an encoded root. Returns 0 if the value is too short.
     /// </summary>
     public static long GetCount(ReadOnlySpan<byte> value) => BinaryPrimitives.TryReadInt64LittleEndian(value, out var n) ? n : 0;
 
@@ -71,7 +80,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     public static TreeRoot Decode(ValueKind kind, byte[] value)
     {
         var reader = new ByteReader(value, 0, 0);
-        var count = (long)reader.ReadFixed64();
+        var length = (long)reader.ReadFixed64();
         var pageCount = (long)reader.ReadFixed64();
         var id = new UInt128(reader.ReadFixed64(), reader.ReadFixed64());
         var remaining = new ArraySegment<byte>(value)[^reader.Remaining.Length..];
@@ -83,8 +92,10 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             remaining = remaining[1..];
             indexes[i] = TreeChild.Read(ref remaining, height, mayBeInline: true);
         }
-        var root = new TreeRoot(id, indexes);
-        return remaining.Count == 0 && id != 0 && root.PageCount == pageCount && Array.TrueForAll(indexes, i => i.Count == count)
+        var root = new TreeRoot(id, indexes) { StateCount = indexes[0].Count - length };
+        var hasValidLength =
+            kind == ValueKind.Stream ? length >= 0 && length <= root.Count : Array.TrueForAll(indexes, i => i.Count == length);
+        return remaining.Count == 0 && id != 0 && root.PageCount == pageCount && hasValidLength
             ? root
             : throw new MalformedBytesException("The header of the root does not match its contents.");
     }
@@ -104,7 +115,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     public byte[] Encode()
     {
         var writer = new ByteWriter(0, 0, (int)InlineBytes + MaxPagedBytes);
-        writer.WriteFixed64((ulong)Count);
+        writer.WriteFixed64((ulong)Length);
         writer.WriteFixed64((ulong)PageCount);
         writer.WriteFixed64((ulong)(Id >> 64));
         writer.WriteFixed64((ulong)Id);
@@ -122,7 +133,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     public byte[] CreatePlaceholder()
     {
         var value = new byte[MaxPagedBytes];
-        BinaryPrimitives.WriteInt64LittleEndian(value, Count);
+        BinaryPrimitives.WriteInt64LittleEndian(value, Length);
         return value;
     }
 

@@ -489,6 +489,7 @@ async function loadKey(key, cursor) {
     if (reply.type !== "string") {
         const [typeName, property] = {
             hash: ["hash", "fields"], set: ["set", "members"], zset: ["sorted set", "scores"], list: ["list", "elements"],
+            stream: ["stream", "entries"],
         }[reply.type];
         const content = reply[property] ?? reply[property + "Base64"], { version, expiresAtMs, count } = reply;
         fillKeyEditor({ key, version, expiresAtMs, typeName, count, shown: Object.keys(content).length, next: reply.next },

@@ -95,7 +95,7 @@ internal static class SortCommands
         (string? Error, ArraySegment<CollectionMember> Members) result = default;
         // A set is unordered, so it is sorted alphabetically even with BY nosort, as Redis does for STORE and in scripts.
         var read = CollectionOperation.Read(null, collection => result =
-                collection.Type == ValueKind.Hash ? (RespErrors.WrongType, default)
+                collection.Type is ValueKind.Hash or ValueKind.Stream ? (RespErrors.WrongType, default)
                 : keepsOrder && collection.Type != ValueKind.Set ? (null, collection.Select(query))
                 : Sort(call, collection, query, isAlpha || keepsOrder));
         var source = call.Submit(call[1], read);

@@ -89,7 +89,7 @@ internal static class KeyCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset`, or `none` if it does not exist.",
+            Summary = "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset`, `stream`, or `none` if it does not exist.",
             Plan = Type,
         },
         new("RENAME", 3, Write)
@@ -254,7 +254,7 @@ internal static class KeyCommands
             : throw new CollectionRefusedException(
                 new Key(call[1]),
                 $"would copy {bytes} bytes, but the limit is {maxBytes}",
-                "Copy the elements in batches with HSCAN, SSCAN, ZSCAN or LRANGE."
+                "Copy the elements in batches with HSCAN, SSCAN, ZSCAN, LRANGE or XRANGE."
             );
     }
 }

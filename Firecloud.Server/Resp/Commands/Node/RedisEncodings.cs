@@ -44,6 +44,7 @@ internal static class RedisEncodings
         var (compact, general, maxEntries) = ValueKinds.ToType(kind) switch
         {
             ValueKind.List => ("quicklist", "quicklist", 0),
+            ValueKind.Stream => ("stream", "stream", 0),
             ValueKind.Hash => ("listpack", "hashtable", MaxHashEntries),
             ValueKind.Set => ("intset", "hashtable", MaxIntsetEntries),
             _ => ("listpack", "skiplist", MaxListpackEntries),
