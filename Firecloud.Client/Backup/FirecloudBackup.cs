@@ -113,7 +113,7 @@ internal static class FirecloudBackup
         if (elements > 0)
         {
             step.Complete();
-            step = new ProgressStep("collections", progress) { GetFraction = () => copiedElements / elements };
+            step = new ProgressStep("collections", progress) { GetFraction = () => copiedElements / Math.Max(1, elements) };
         }
         using var merged = hasTrees ? new BackupWriter(target) : null;
         if (merged is not null)

@@ -23,7 +23,7 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
             ToId(info.GetValueOrDefault("max-deleted-entry-id")),
             (long)info.GetValueOrDefault("entries-added", info["length"])
         );
-        await foreach (var entry in ReadRangeAsync(start => SendAsync("XRANGE", key, start, $"{metadata.LastId}", "COUNT", pageLength)))
+        await foreach (var entry in ReadRangeAsync(pageLength, start => SendAsync("XRANGE", key, start, $"{metadata.LastId}", "COUNT", pageLength)))
         {
             var record = StreamEntry.Create(ToId(entry[0]), (byte[][])entry[1]!).Encode();
             yield return (record.Name.ToArray(), record.Value.ToArray());
@@ -38,15 +38,14 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
     private static StreamId ToId(RedisResult? text) => StreamId.TryParse((byte[]?)text, out var id) ? id : default;
 
     // Enumerates the rows of a paged command. Each row starts with its ID.
-    private static async IAsyncEnumerable<RedisResult> ReadRangeAsync(Func<string, Task<RedisResult>> readFrom)
+    private static async IAsyncEnumerable<RedisResult> ReadRangeAsync(long pageLength, Func<string, Task<RedisResult>> readFrom)
     {
         for (var last = default(StreamId); last != StreamId.Max; )
         {
-            if ((RedisResult[]?)await readFrom($"{new StreamId(last.Value + 1)}") is not [_, ..] rows)
-                yield break;
+            var rows = (RedisResult[])(await readFrom($"{new StreamId(last.Value + 1)}"))!;
             foreach (var row in rows)
                 yield return row;
-            last = ToId(rows[^1][0]);
+            last = rows.Length < pageLength ? StreamId.Max : ToId(rows[^1][0]);
         }
     }
 
@@ -66,7 +65,7 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
                 if ((long)consumer["pending"] == 0)
                     continue;
                 var readAtMs = await session.GetTimeMsAsync(database);
-                await foreach (var row in ReadRangeAsync(start => SendAsync("XPENDING", key, name, start, "+", PendingPageLength, owner)))
+                await foreach (var row in ReadRangeAsync(PendingPageLength, start => SendAsync("XPENDING", key, name, start, "+", PendingPageLength, owner)))
                     yield return new StreamPendingEntry(name, ToId(row[0]), owner, Math.Max(0, readAtMs - (long)row[2]), (long)row[3]).Encode();
             }
         }

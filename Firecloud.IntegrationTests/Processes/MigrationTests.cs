@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 using Firecloud.Client;
 using Firecloud.Host.Migration;
 using Firecloud.IntegrationTests.Resp;
@@ -83,7 +84,6 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
             "long value",
             "one:a",
             "one:" + new string('k', 1024),
-            "stream",
             "visitors",
         ];
         Assert.Equal([.. skipped.Select(key => $"unsupported {key}"), "different k:4"], GetFindings(report));
@@ -104,6 +104,43 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         for (var i = 0; i < 24; i++)
             await node.Client.PutAsync($"large:{i}", new string('v', 1_000_000));
         Assert.Contains("evicted", $"{(await RunAsync(4, ["export", .. source]))[^1]["message"]}", StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Import_and_export_keep_the_groups_and_pending_entries_of_streams()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var firecloud = await cluster.ConnectAsync();
+        _address = cluster.GetEndpoint(0);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        const string Commands =
+            "XGROUP CREATE s workers 0;XGROUP CREATE s z $;XREADGROUP GROUP workers b COUNT 1100 STREAMS s >;"
+            + "XREADGROUP GROUP workers a STREAMS s >;XCLAIM s workers a 0 9 TIME 1000000000000 RETRYCOUNT 4;XDEL s 20 1200;"
+            + "XTRIM s MINID 5;XGROUP CREATECONSUMER s z idle;PEXPIREAT s 4000000000000;XGROUP CREATE new g $ MKSTREAM;"
+            + "XADD empty 5-5 a b;XGROUP CREATE empty g 0;XREADGROUP GROUP g c STREAMS empty >;XTRIM empty MAXLEN 0";
+        await redis.ExecuteAsync("EVAL", @"for i = 1, 1200 do redis.call('XADD', 's', i, 'n', i, '\255', '') end", "0");
+        foreach (var command in Commands.Split(';'))
+            Assert.DoesNotMatch("^-", await redis.ExecuteAsync(command.Split(' ')));
+        var expected = await DescribeAsync(redis);
+
+        await RunAsync(0, "import", url);
+        Assert.Equal(expected, await DescribeAsync(firecloud));
+        await redis.ExecuteAsync("XACK", "s", "workers", "30");
+        Assert.Equal(["different s"], GetFindings(await RunAsync(1, "import", url, "--verify")));
+        await redis.ExecuteAsync("DEL", "new", "empty");
+        await RunAsync(0, "export", url, "--overwrite");
+        Assert.Equal(expected, await DescribeAsync(redis));
+
+        // Omits the times, which are approximate, and the details of the storage.
+        static async Task<string> DescribeAsync(RespTestClient client)
+        {
+            Assert.Equal(":4000000000000", await client.ExecuteAsync("PEXPIRETIME", "s"));
+            Assert.Matches("""^\[\["9-0", "a", :\d+, :4]]$""", await client.ExecuteAsync("XPENDING s workers IDLE 9000000 - + 5".Split(' ')));
+            var replies = await client.PipelineAsync([.. "s new empty".Split(' ').Select(key => $"XINFO STREAM {key} FULL COUNT 0".Split(' '))]);
+            return Regex.Replace(string.Concat(replies), """:\d{12,}|, "(radix-tree-\w+|active-time)", :-?\d+""", "");
+        }
     }
 
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]

@@ -68,7 +68,7 @@ public class JsonLinesTests
     [InlineData("""{"key":"k","fieldsBase64":{"!":""}}""", "valid Base64 strings")]
     [InlineData("""{"key":"k","value":"v","fields":{"a":"1"}}""", "more than one value")]
     [InlineData("""{"key":"k","type":"hash","value":"v"}""", "The type does not match")]
-    [InlineData("""{"key":"k","type":"stream","value":"v"}""", "not a known type")]
+    [InlineData("""{"key":"k","type":"graph","value":"v"}""", "not a known type")]
     [InlineData("""{"key":"k","type":"list","elements":["b","a","a"]}""", null)]
     [InlineData("""{"key":"k","type":"list","count":3}""", "The type does not match")]
     [InlineData("""{"key":"k","elements":["a"],"offset":1}""", "requires \"count\"")]
@@ -107,6 +107,14 @@ public class JsonLinesTests
         Assert.StartsWith("Line 7: ", error.Message, StringComparison.Ordinal);
         Assert.Contains(expectedError, error.Message, StringComparison.Ordinal);
     }
+
+    [Theory]
+    [InlineData("""{"key":"k","ÿ":"v"}""")]
+    [InlineData("""{"key":"k","\ud800":"v"}""")]
+    [InlineData("""{"key":"k","fields":{"ÿ":"v"}}""")]
+    [InlineData("""{"key":"k","valueBase64":"\ud800"}""")]
+    public void Read_rejects_a_line_that_is_not_valid_Unicode(string line) =>
+        Assert.Throws<ImportLineException>(() => FirecloudLines.Read(Encoding.Latin1.GetBytes(line), 1));
 
     [Theory, InlineData(1), InlineData(7), InlineData(100_000)]
     public async Task LineReader_reads_lines_of_any_length_regardless_of_the_chunk_size(int chunkSize)

@@ -92,7 +92,7 @@ public sealed class ReleasedDataTests : IDisposable
         Assert.Equal(0, await node.Client.CountAsync(KeyRange.All));
 
         await FirecloudBackup.RestoreAsync(node.Client, BackupFile);
-        await node.VerifyAsync();
+        await node.VerifyAsync(hasStream: GetStoreVersions().Contains(version));
         var token = await node.ExecuteAsync("FIRECLOUD.LOCK job successor 1000");
         Assert.True(string.CompareOrdinal(token, await node.ExecuteAsync("GET token")) > 0);
     }
@@ -123,7 +123,7 @@ public sealed class ReleasedDataTests : IDisposable
         await using var node = await SampleData.StartAsync();
         await using var lines = File.OpenRead(ExportFile);
         await TestImport.RunAsync(node.Client, lines);
-        await node.VerifyAsync();
+        await node.VerifyAsync(hasStream: GetStoreVersions().Contains(version));
     }
 
     [Theory, MemberData(nameof(StoreVersions))]

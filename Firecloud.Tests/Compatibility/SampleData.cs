@@ -90,6 +90,8 @@ internal sealed class SampleData(InProcessCluster cluster, FirecloudClient clien
     {
         foreach (var (write, _, _) in Commands)
             await ExecuteAsync(write);
+        foreach (var write in "XADD log 1 a b;XADD log 2 c d;XGROUP CREATE log g 0;XREADGROUP GROUP g c STREAMS log >;XDEL log 2".Split(';'))
+            await ExecuteAsync(write);
         await ExecuteAsync($"FIRECLOUD.LOCK job holder {LeaseMs}");
         await client.PutAsync("token", await RenewLockAsync());
         await client.PutAsync(Binary, Binary);
@@ -107,7 +109,7 @@ internal sealed class SampleData(InProcessCluster cluster, FirecloudClient clien
         await _plugins.RequestAsync<SaveSnapshotSuccess>(new SaveSnapshot(new(Entity, 2, DateTime.UnixEpoch), "ab"));
     }
 
-    public async Task VerifyAsync()
+    public async Task VerifyAsync(bool hasStream = true)
     {
         foreach (var (_, read, response) in Commands)
             Assert.Equal((read, response), (read, await ExecuteAsync(read)));
@@ -130,6 +132,11 @@ internal sealed class SampleData(InProcessCluster cluster, FirecloudClient clien
         Assert.Equal("71", await ExecuteAsync("LPUSH tree:list a"));
         Assert.Equal("1", await ExecuteAsync($"ZREM tree:sorted {Elements[30]}"));
         await _plugins.StoreAsync(Entity, 4, [new Tagged("d", ["tag"])]);
+        if (!hasStream)
+            return;
+        Assert.Equal("""{"id":"1-0","fields":["a","b"]}""", (await client.ElementsAsync("log").SingleAsync()).Value.Text);
+        Assert.Equal("2-1", await ExecuteAsync("XADD log 2-* e f"));
+        Assert.Equal("2", await ExecuteAsync("XGROUP DELCONSUMER log g c"));
     }
 
     /// <summary>Returns the fencing token of the lock, or an empty string if its holder has lost it.</summary>

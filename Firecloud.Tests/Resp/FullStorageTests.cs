@@ -55,6 +55,46 @@ public sealed class FullStorageTests
     }
 
     [Fact]
+    public async Task Full_cluster_lets_consumers_drain_a_stream_but_refuses_new_entries()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.PipelineAsync([.. Enumerable.Range(1, 400).Select(i => $"XADD s {i} n {i:D40}".Split(' '))]);
+        await client.ExecuteAsync("RPUSH", "wait", "1", "2");
+        await FillAsync(cluster);
+
+        const string Accepted =
+            "XGROUP CREATE s g 0;XREADGROUP GROUP g a STREAMS s >;XCLAIM s g other 0 1;XAUTOCLAIM s g third 0 0 COUNT 5;"
+            + "XACK s g 1;XDEL s 1;XTRIM s MAXLEN 10;"
+            + "EVAL redis.call('XADD','events','*','id',redis.call('RPOPLPUSH','wait','active')) 0;"
+            + "EVAL redis.call('XADD','events','*','done',redis.call('XACK','s','g','2')) 0";
+        var refused =
+            $"XADD s * a b;XADD s MAXLEN 10 * a {1:D100};XGROUP CREATE new g 0 MKSTREAM;"
+            + "EVAL redis.call('XADD','s','*','a','b')redis.call('XGROUP','CREATE','s','h','0') 0;"
+            + "EVAL redis.call('SET','k',redis.call('XGROUP','CREATECONSUMER','s','g','c')) 0";
+        foreach (var command in Accepted.Split(';'))
+            Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
+        foreach (var command in refused.Split(';'))
+            Assert.Matches("^-DISKFULL ", await client.ExecuteAsync(command.Split(' ')));
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Full_cluster_refuses_new_consumers_when_they_have_spent_the_budget()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0", "MKSTREAM");
+        await FillAsync(cluster);
+
+        var reply = "";
+        for (var i = 0; i < 200 && !reply.StartsWith("-DISKFULL", StringComparison.Ordinal); i++)
+            reply = await client.ExecuteAsync("XGROUP", "CREATECONSUMER", "s", "g", $"{i}".PadRight(100_000));
+
+        Assert.Matches("^-DISKFULL ", reply);
+        Assert.Equal(":1", await client.ExecuteAsync("DEL", "s"));
+    }
+
+    [Fact]
     public async Task Refusal_names_an_absent_member_and_the_command_that_frees_the_space()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1, 1, 1]);

@@ -17,6 +17,8 @@ public class RecordTypeEncodingTests
     [InlineData(ValueKind.String, ValueKind.Hash, $"B1{Version}0801AA01BB0000")]
     [InlineData(ValueKind.SortedSetTree, ValueKind.SetTree, $"B1{Version}370001AA01BB0000")]
     [InlineData(ValueKind.SortedSetTree, ValueKind.SortedSetTree, $"B1{Version}3F000001AA01BB0000")]
+    [InlineData(ValueKind.Stream, ValueKind.SortedSetTree, $"B1{Version}3F010001AA01BB0000")]
+    [InlineData(ValueKind.String, ValueKind.Stream, $"B1{Version}380101AA01BB0000")]
     internal void Encoded_record_has_an_extension_only_for_a_collection(ValueKind kind, ValueKind previousKind, string hex)
     {
         var record = new Record

@@ -29,6 +29,20 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
     }
 
     [Fact]
+    public async Task Reading_a_stream_returns_only_its_entries()
+    {
+        await using var redis = await fixture.ResetAsync("string");
+        await redis.PipelineAsync([.. Enumerable.Range(1, 5).Select(i => $"XADD s MAXLEN 3 {i} a b".Split(' '))]);
+        await redis.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0");
+
+        Assert.Equal(3, (int)(await GetAsync("/s"))["count"]!);
+        var entries = (await ReadPagesAsync("/s?limit=2")).SelectMany(page => page["entries"]!.AsArray());
+        Assert.Equal(["3-0", "4-0", "5-0"], entries.Select(entry => $"{entry!["id"]}"));
+        await redis.ExecuteAsync("XTRIM", "s", "MAXLEN", "0");
+        Assert.Empty(Assert.Single(await ReadPagesAsync("/s?limit=2"))["entries"]!.AsArray());
+    }
+
+    [Fact]
     public async Task Result_page_ends_early_when_its_elements_are_much_larger_than_the_average()
     {
         await using var redis = await fixture.ResetAsync("string");

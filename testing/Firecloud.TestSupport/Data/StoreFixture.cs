@@ -149,8 +149,8 @@ internal sealed class StoreFixture : IDisposable
                 DedupWatermark = random.Next(2) == 0 ? RecordVersion.None : Make.Version(1, 7),
                 KeepsPrevious = keepsPrevious,
                 Previous = previous,
-                ValueKind = value is null ? ValueKind.String : (ValueKind)random.Next(4),
-                PreviousKind = previous is null ? ValueKind.String : (ValueKind)random.Next(4),
+                ValueKind = value is null ? ValueKind.String : (ValueKind)random.Next((int)ValueKinds.Highest + 1),
+                PreviousKind = previous is null ? ValueKind.String : (ValueKind)random.Next((int)ValueKinds.Highest + 1),
             },
             random.Next(2) == 0
         );
