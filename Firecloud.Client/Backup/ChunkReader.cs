@@ -24,7 +24,8 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
     public async IAsyncEnumerable<BackupRecord> ReadAsync(BackupRecord record)
     {
         var root = TreeRoot.Decode(record.ValueKind, record.Value);
-        var count = record.ValueKind == ValueKind.Stream ? await CountStreamAsync(record, root).ConfigureAwait(false) : root.Count;
+        var count =
+            record.ValueKind == ValueKind.Stream ? await CountStreamAsync(record, root).ConfigureAwait(false) : root.Count;
         var chunks = new Chunks(record, count);
         await foreach (var leaf in ReadLeavesAsync(record, root.Id, root.Indexes[0]).ConfigureAwait(false))
         {

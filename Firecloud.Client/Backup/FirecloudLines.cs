@@ -191,7 +191,10 @@ internal static class FirecloudLines
         // The parser validates a string only when it is read.
         catch (InvalidOperationException)
         {
-            throw new ImportLineException(lineNumber, "The line contains an unpaired surrogate or invalid UTF-8. Save the file as UTF-8.");
+            throw new ImportLineException(
+                lineNumber,
+                "The line contains an unpaired surrogate or invalid UTF-8. Save the file as UTF-8."
+            );
         }
     }
 
@@ -296,7 +299,7 @@ internal static class FirecloudLines
                 lineNumber,
                 "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
                     + "a zset requires \"scores\", a list requires \"elements\", a stream requires \"entries\", "
- + "and a string requires \"value\"."
+                    + "and a string requires \"value\"."
             );
     }
 
@@ -334,7 +337,10 @@ internal static class FirecloudLines
                 [
                     .. property.Value.EnumerateArray().Select(m => (Decode(m.GetString()), Array.Empty<byte>())),
                 ],
-                ValueKind.Stream => [.. property.Value.EnumerateArray().Select(StreamJson.Read).Select(r => (r.Name.ToArray(), r.Value.ToArray()))],
+                ValueKind.Stream =>
+                [
+                    .. property.Value.EnumerateArray().Select(StreamJson.Read).Select(r => (r.Name.ToArray(), r.Value.ToArray())),
+                ],
                 _ => [.. property.Value.EnumerateObject().Select(m => (Decode(m.Name), ReadScore(m.Value)))],
             };
             var output = new ArrayBufferWriter<byte>();

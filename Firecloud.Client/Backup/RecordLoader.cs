@@ -99,7 +99,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     private static async IAsyncEnumerable<TreeEntry> IndexStreamAsync(IAsyncEnumerable<byte[]> chunks, TreeBuilder builder)
     {
         using var byConsumer = new EntrySorter();
-        await foreach (var record in chunks.SelectMany(chunk => CollectionValue.Decode(chunk, ValueKind.Stream)).ConfigureAwait(false))
+        await foreach (
+            var record in chunks.SelectMany(chunk => CollectionValue.Decode(chunk, ValueKind.Stream)).ConfigureAwait(false)
+        )
         {
             var tag = (StreamTag)record.Name[0];
             if (tag != StreamTag.Entry)
@@ -201,7 +203,10 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
 
         async IAsyncEnumerable<TreePage> BuildPagesAsync()
         {
-            var entries = first.ValueKind == ValueKind.Stream ? IndexStreamAsync(ReadChunksAsync(), builder) : SortAsync(ReadChunksAsync(), ValueKinds.ToType(first.ValueKind), builder);
+            var entries =
+                first.ValueKind == ValueKind.Stream
+                    ? IndexStreamAsync(ReadChunksAsync(), builder)
+                    : SortAsync(ReadChunksAsync(), ValueKinds.ToType(first.ValueKind), builder);
             await foreach (var entry in entries.ConfigureAwait(false))
             {
                 builder.Add(entry);

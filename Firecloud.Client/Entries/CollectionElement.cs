@@ -17,7 +17,6 @@ public readonly record struct CollectionElement(StoreValue Value)
 
     internal static CollectionElement From(ValueKind type, CollectionMember member) =>
         type == ValueKind.Stream ? new(ValueFormat.ToDisplayBytes(type, [member])[1..^1].ToArray()) // Omits the array's brackets.
-        : type == ValueKind.Hash
-            ? new(member.Value.AsSpan().ToArray()) { Field = new StoreKey(member.Name.AsSpan().ToArray()) }
-            : new(member.Name.AsSpan().ToArray()) { Score = type == ValueKind.SortedSet ? member.Score : null };
+        : type == ValueKind.Hash ? new(member.Value.AsSpan().ToArray()) { Field = new StoreKey(member.Name.AsSpan().ToArray()) }
+        : new(member.Name.AsSpan().ToArray()) { Score = type == ValueKind.SortedSet ? member.Score : null };
 }

@@ -35,8 +35,16 @@ internal static class StreamJson
             return new StreamConsumer(GetBytes("group"), GetBytes("consumer"), GetNumber("seenAtMs")).Encode();
         var id = GetId("id");
         if (Has("deliveries"))
-            return new StreamPendingEntry(GetBytes("group"), id, GetBytes("consumer"), GetNumber("deliveredAtMs"), GetNumber("deliveries")).Encode();
-        var items = Has("fields") ? Get("fields").EnumerateArray().Select(ToUtf8) : Get("fieldsBase64").EnumerateArray().Select(item => item.GetBytesFromBase64());
+            return new StreamPendingEntry(
+                GetBytes("group"),
+                id,
+                GetBytes("consumer"),
+                GetNumber("deliveredAtMs"),
+                GetNumber("deliveries")
+            ).Encode();
+        var items = Has("fields")
+            ? Get("fields").EnumerateArray().Select(ToUtf8)
+            : Get("fieldsBase64").EnumerateArray().Select(item => item.GetBytesFromBase64());
         return StreamEntry.Create(id, [.. items]).Encode();
 
         bool Has(string name) => json.TryGetProperty(name, out _);

@@ -111,7 +111,8 @@ internal static class ValueFormat
         CollectionValue.Decode(value.ToArray(), kind);
 
     private static bool HasOnlyText(ValueKind type, IReadOnlyList<CollectionMember> elements) =>
-        type == ValueKind.Stream || elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));
+        type == ValueKind.Stream
+        || elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));
 
     private static string GetContentName(ValueKind type, bool isText) =>
         type switch

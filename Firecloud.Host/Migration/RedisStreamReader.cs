@@ -1,7 +1,7 @@
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
-using StackExchange.Redis;
+using RedisResult = StackExchange.Redis.RedisResult;
 
 namespace Firecloud.Host.Migration;
 
@@ -23,7 +23,11 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
             ToId(info.GetValueOrDefault("max-deleted-entry-id")),
             (long)info.GetValueOrDefault("entries-added", info["length"])
         );
-        await foreach (var entry in ReadRangeAsync(pageLength, start => SendAsync("XRANGE", key, start, $"{metadata.LastId}", "COUNT", pageLength)))
+        await foreach (
+            var entry in ReadRangeAsync(pageLength, start =>
+                SendAsync("XRANGE", key, start, $"{metadata.LastId}", "COUNT", pageLength)
+            )
+        )
         {
             var record = StreamEntry.Create(ToId(entry[0]), (byte[][])entry[1]!).Encode();
             yield return (record.Name.ToArray(), record.Value.ToArray());
@@ -65,11 +69,22 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
                 if ((long)consumer["pending"] == 0)
                     continue;
                 var readAtMs = await session.GetTimeMsAsync(database);
-                await foreach (var row in ReadRangeAsync(PendingPageLength, start => SendAsync("XPENDING", key, name, start, "+", PendingPageLength, owner)))
-                    yield return new StreamPendingEntry(name, ToId(row[0]), owner, Math.Max(0, readAtMs - (long)row[2]), (long)row[3]).Encode();
+                await foreach (
+                    var row in ReadRangeAsync(PendingPageLength, start =>
+                        SendAsync("XPENDING", key, name, start, "+", PendingPageLength, owner)
+                    )
+                )
+                    yield return new StreamPendingEntry(
+                        name,
+                        ToId(row[0]),
+                        owner,
+                        Math.Max(0, readAtMs - (long)row[2]),
+                        (long)row[3]
+                    ).Encode();
             }
         }
     }
 
-    private Task<RedisResult> SendAsync(string command, params object[] arguments) => session.SendAsync(database, command, arguments);
+    private Task<RedisResult> SendAsync(string command, params object[] arguments) =>
+        session.SendAsync(database, command, arguments);
 }

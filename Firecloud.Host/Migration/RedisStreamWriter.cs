@@ -71,7 +71,9 @@ internal sealed class RedisStreamWriter : IDisposable
             yield return ("XDEL", [key, $"{gap}"]);
         // The leading placeholders are trimmed, because XDEL would raise the highest deleted ID.
         yield return ("XTRIM", [key, "MAXLEN", length]);
-        object[] statistics = hasStatistics ? ["ENTRIESADDED", metadata.EntriesAdded, "MAXDELETEDID", $"{metadata.MaxDeletedId}"] : [];
+        object[] statistics = hasStatistics
+            ? ["ENTRIESADDED", metadata.EntriesAdded, "MAXDELETEDID", $"{metadata.MaxDeletedId}"]
+            : [];
         yield return ("XSETID", [key, $"{metadata.LastId}", .. statistics]);
         foreach (var group in hasStatistics ? groups : [])
             yield return ("XGROUP", ["SETID", key, group.Name, $"{group.LastId}", "ENTRIESREAD", group.EntriesRead]);

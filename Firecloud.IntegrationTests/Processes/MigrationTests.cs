@@ -137,8 +137,13 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         static async Task<string> DescribeAsync(RespTestClient client)
         {
             Assert.Equal(":4000000000000", await client.ExecuteAsync("PEXPIRETIME", "s"));
-            Assert.Matches("""^\[\["9-0", "a", :\d+, :4]]$""", await client.ExecuteAsync("XPENDING s workers IDLE 9000000 - + 5".Split(' ')));
-            var replies = await client.PipelineAsync([.. "s new empty".Split(' ').Select(key => $"XINFO STREAM {key} FULL COUNT 0".Split(' '))]);
+            Assert.Matches(
+                """^\[\["9-0", "a", :\d+, :4]]$""",
+                await client.ExecuteAsync("XPENDING s workers IDLE 9000000 - + 5".Split(' '))
+            );
+            var replies = await client.PipelineAsync([
+                .. "s new empty".Split(' ').Select(key => $"XINFO STREAM {key} FULL COUNT 0".Split(' ')),
+            ]);
             return Regex.Replace(string.Concat(replies), """:\d{12,}|, "(radix-tree-\w+|active-time)", :-?\d+""", "");
         }
     }

@@ -257,7 +257,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         foreach (var (_, _, entry) in changes)
         {
             var bytes =
-                Math.Max(0, entry.Key.Count - (HasHashedNames ? IndexKeys.HashBytes : 0)) + (type == ValueKind.SortedSet ? 0 : entry.Value.Count);
+                Math.Max(0, entry.Key.Count - (HasHashedNames ? IndexKeys.HashBytes : 0))
+                + (type == ValueKind.SortedSet ? 0 : entry.Value.Count);
             totalBytes += bytes;
             if (bytes > maxBytes)
                 throw new CollectionRefusedException(

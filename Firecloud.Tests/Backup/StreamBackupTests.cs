@@ -55,13 +55,22 @@ public sealed class StreamBackupTests
         using var work = new WorkDirectory();
         await using var source = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var target = await InProcessCluster.StartWithRespAsync("", SmallPages, [1]);
-        await using FirecloudClient saver = await ConnectAsync(source), client = await ConnectAsync(target);
-        await using RespTestClient original = await source.ConnectAsync(), copy = await target.ConnectAsync();
-        await FillAsync(original, "XGROUP CREATE k g 0;XREADGROUP GROUP g b COUNT 900 STREAMS k >;XREADGROUP GROUP g a COUNT 600 STREAMS k >;"
-            + "XDEL k 7 3000;XACK k g 8;XGROUP CREATECONSUMER k g idle;XGROUP CREATE new g $ MKSTREAM;XADD empty MAXLEN 0 5-5 a b");
+        await using FirecloudClient saver = await ConnectAsync(source),
+            client = await ConnectAsync(target);
+        await using RespTestClient original = await source.ConnectAsync(),
+            copy = await target.ConnectAsync();
+        await FillAsync(
+            original,
+            "XGROUP CREATE k g 0;XREADGROUP GROUP g b COUNT 900 STREAMS k >;XREADGROUP GROUP g a COUNT 600 STREAMS k >;"
+                + "XDEL k 7 3000;XACK k g 8;XGROUP CREATECONSUMER k g idle;XGROUP CREATE new g $ MKSTREAM;XADD empty MAXLEN 0 5-5 a b"
+        );
         var exported = await ExportAsync(saver);
 
-        await FirecloudBackup.RestoreAsync(client, (await FirecloudBackup.BackupAsync(saver, work.Path)).File, ignoreVersions: true);
+        await FirecloudBackup.RestoreAsync(
+            client,
+            (await FirecloudBackup.BackupAsync(saver, work.Path)).File,
+            ignoreVersions: true
+        );
         await AssertCopiedAsync();
         await copy.ExecuteAsync("DEL", "k", "new", "empty");
         await ImportAsync(client, exported);
@@ -119,7 +128,10 @@ public sealed class StreamBackupTests
     private static async Task<List<BackupRecord>> ParseAsync(string records)
     {
         using var line = new MemoryStream(Make.Bytes($$"""{"key":"k","entries":[{{records}}]}"""));
-        return await new LinesSource(line, new SizeLimits(100, 1000), default).ReadAsync().Select(each => each.Record).ToListAsync();
+        return await new LinesSource(line, new SizeLimits(100, 1000), default)
+            .ReadAsync()
+            .Select(each => each.Record)
+            .ToListAsync();
     }
 
     private static Task<FirecloudClient> ConnectAsync(InProcessCluster cluster) =>

@@ -90,7 +90,11 @@ internal sealed class SampleData(InProcessCluster cluster, FirecloudClient clien
     {
         foreach (var (write, _, _) in Commands)
             await ExecuteAsync(write);
-        foreach (var write in "XADD log 1 a b;XADD log 2 c d;XGROUP CREATE log g 0;XREADGROUP GROUP g c STREAMS log >;XDEL log 2".Split(';'))
+        foreach (
+            var write in "XADD log 1 a b;XADD log 2 c d;XGROUP CREATE log g 0;XREADGROUP GROUP g c STREAMS log >;XDEL log 2".Split(
+                ';'
+            )
+        )
             await ExecuteAsync(write);
         await ExecuteAsync($"FIRECLOUD.LOCK job holder {LeaseMs}");
         await client.PutAsync("token", await RenewLockAsync());

@@ -9,7 +9,9 @@ public sealed class StreamKeyTests(RangeServerFixture fixture)
 {
     private static readonly string[][] Setup =
     [
-        .. "XADD s 1 a b;XADD s 2 c d;XGROUP CREATE s g 0;XREADGROUP GROUP g c STREAMS s >;XDEL s 2".Split(';').Select(command => command.Split(' ')),
+        .. "XADD s 1 a b;XADD s 2 c d;XGROUP CREATE s g 0;XREADGROUP GROUP g c STREAMS s >;XDEL s 2"
+            .Split(';')
+            .Select(command => command.Split(' ')),
     ];
 
     [Fact]
@@ -25,7 +27,10 @@ public sealed class StreamKeyTests(RangeServerFixture fixture)
         foreach (var command in "SORT s;SORT s BY nosort;ZUNION 1 s;SUNION s;ZINTERSTORE d 1 s;HLEN s;LLEN s;GET s".Split(';'))
             Assert.Matches("^-WRONGTYPE", await redis.ExecuteAsync(command.Split(' ')));
         await redis.PipelineAsync(["COPY", "s", "copy"], ["RENAME", "copy", "renamed"]);
-        Assert.Equal(await redis.ExecuteAsync("XINFO", "STREAM", "s", "FULL"), await redis.ExecuteAsync("XINFO", "STREAM", "renamed", "FULL"));
+        Assert.Equal(
+            await redis.ExecuteAsync("XINFO", "STREAM", "s", "FULL"),
+            await redis.ExecuteAsync("XINFO", "STREAM", "renamed", "FULL")
+        );
     }
 
     [Fact]

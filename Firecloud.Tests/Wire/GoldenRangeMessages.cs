@@ -25,7 +25,11 @@ internal static class GoldenRangeMessages
                 ),
                 $"0124 0000000000000000 01 016800 02 02676F11{Version}1201AA 02676F20{Version}"
             ),
-            ("range response: type with an overflow byte", new RangeResponse([new(key, version, ValueKind.Stream, null, 0, 0)], null), $"0124 0000000000000000 00 01 02676FE001{Version}"),
+            (
+                "range response: type with an overflow byte",
+                new RangeResponse([new(key, version, ValueKind.Stream, null, 0, 0)], null),
+                $"0124 0000000000000000 00 01 02676FE001{Version}"
+            ),
             ("range response: complete", new RangeResponse([], null), "0124 0000000000000000 00 00"),
             (
                 "range response: refused",

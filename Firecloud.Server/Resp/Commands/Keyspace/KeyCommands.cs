@@ -89,7 +89,8 @@ internal static class KeyCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset`, `stream`, or `none` if it does not exist.",
+            Summary =
+                "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset`, `stream`, or `none` if it does not exist.",
             Plan = Type,
         },
         new("RENAME", 3, Write)
