@@ -18,6 +18,7 @@ internal static class CommandsMarkdown
         ("list", "Lists"),
         ("set", "Sets"),
         ("sorted-set", "Sorted sets"),
+        ("stream", "Streams"),
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),

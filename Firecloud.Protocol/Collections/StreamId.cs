@@ -47,6 +47,8 @@ internal readonly record struct StreamId(UInt128 Value)
         return key;
     }
 
+    public override int GetHashCode() => KeyedHash.Compute(TimeMs, Sequence);
+
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{TimeMs}-{Sequence}");
 
     private static bool TryParsePart(ReadOnlySpan<byte> text, out ulong value) =>

@@ -20,6 +20,8 @@ internal enum StreamTag : byte
 /// <summary>Encodes the keys and values of a stream's records.</summary>
 internal static class StreamRecords
 {
+    public const string OutOfOrder = "The records of a stream are out of order.";
+
     /// <summary>Returns the common key prefix of the records that belong to a group, or to a group and a consumer.</summary>
     public static byte[] GetPrefix(StreamTag tag, params ReadOnlySpan<byte[]> names)
     {
@@ -34,7 +36,7 @@ internal static class StreamRecords
     public static ByteReader ReadKey(CollectionMember record, StreamTag tag) =>
         record.Name is [var first, ..] && first == (byte)tag
             ? new ByteReader(record.Name.AsSpan(1), 0, 0)
-            : throw new MalformedBytesException("The records of a stream are out of order.");
+            : throw new MalformedBytesException(OutOfOrder);
 
     /// <summary>Creates a record whose value consists of varints, followed by raw bytes.</summary>
     public static CollectionMember Create(byte[] key, ReadOnlySpan<ulong> numbers, ReadOnlySpan<byte> suffix = default)
@@ -137,6 +139,8 @@ internal readonly record struct StreamConsumer(byte[] Group, byte[] Name, long S
 /// <summary>An entry that a consumer has received but not acknowledged. It is stored as a record and an index record.</summary>
 internal readonly record struct StreamPendingEntry(byte[] Group, StreamId Id, byte[] Consumer, long DeliveredAtMs, long DeliveryCount)
 {
+    public long GetIdleMs(long nowMs) => Math.Max(0, nowMs - DeliveredAtMs);
+
     public static byte[] GetKey(byte[] group, StreamId id) => id.ToKey(StreamRecords.GetPrefix(StreamTag.Pending, group));
 
     public static StreamPendingEntry Decode(CollectionMember record)

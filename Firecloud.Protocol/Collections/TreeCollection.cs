@@ -79,6 +79,23 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     /// <summary>Returns the number of a stream's records that sort before a key.</summary>
     public long GetPosition(byte[] recordKey) => Seek(ByName, recordKey);
 
+    /// <summary>Acts like <see cref="GetPosition"/> for several keys, whose missing pages are fetched together.</summary>
+    public long[] GetPositions(IEnumerable<byte[]> recordKeys)
+    {
+        var seeker = new TreeSeeker(_reader, _indexes[ByName]);
+        long[] positions = [.. recordKeys.Select(recordKey => seeker.Seek(recordKey).Position)];
+        pages.ThrowIfMissing();
+        return positions;
+    }
+
+    /// <summary>Acts like <see cref="GetPosition"/>, and also returns the record with that key if there is one.</summary>
+    public (long Position, CollectionMember? Record) Locate(byte[] recordKey)
+    {
+        var (position, entry) = new TreeSeeker(_reader, _indexes[ByName]).Seek(recordKey);
+        pages.ThrowIfMissing();
+        return (position, entry is { } found ? new CollectionMember(found.Key, 1) { Value = found.Value } : null);
+    }
+
     /// <summary>Returns a stream's records at the positions [start, end).</summary>
     public CollectionMember[] GetRange(long start, long end) => start < end ? GetRange(ByName, start, end) : [];
 
@@ -163,6 +180,20 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         Apply([
             [.. positions.Select(at => new TreeChange(at, 1))],
         ]);
+
+    /// <summary>Replaces consecutive records of a stream without a search. The new records must keep the order.</summary>
+    public TreeCollection Splice(long position, long removedCount, ReadOnlySpan<CollectionMember> added)
+    {
+        List<TreeChange> changes = new(added.Length + 1);
+        foreach (var record in added)
+            changes.Add(new TreeChange(position, 0, ToEntry(ByName, record)));
+        if (removedCount > 0)
+            changes.Add(new TreeChange(position, removedCount));
+        return Apply([changes]);
+    }
+
+    /// <summary>Refuses an operation that would remove too many scattered elements.</summary>
+    public void CheckRemoval(long count) => pages.CheckWrite(key, count * BytesPerRemoval);
 
     public TreeCollection Clear() => new(key, type, null, pages);
 

@@ -4,6 +4,7 @@ using Firecloud.Server.Resp.Commands.Clients;
 using Firecloud.Server.Resp.Commands.Collections;
 using Firecloud.Server.Resp.Commands.Keyspace;
 using Firecloud.Server.Resp.Commands.Node;
+using Firecloud.Server.Resp.Commands.Streams;
 using Firecloud.Server.Resp.Commands.Strings;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -36,6 +37,8 @@ internal static class CommandTable
         .. InGroup("set", SetCommands.All, PopCommands.ForSets, CombiningCommands.ForSets),
         .. InGroup("sorted-set", SortedSetCommands.All, SortedSetRangeCommands.All, CombiningCommands.ForSortedSets),
         .. InGroup("sorted-set", PopCommands.ForSortedSets, BlockingCommands.ForSortedSets),
+        .. InGroup("stream", StreamCommands.All, StreamRead.All, StreamInfoCommand.All),
+        .. InGroup("stream", StreamGroupCommand.All, PendingEntryCommands.All),
         .. LcsCommand.All,
         .. ObjectCommand.All,
         .. TransactionCommands.All,

@@ -31,29 +31,7 @@ internal static class UnsupportedCommands
             ]
         ),
         ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
-        (
-            "Streams",
-            "Streams are not supported. Use a message broker.",
-            [
-                "XADD",
-                "XREAD",
-                "XREADGROUP",
-                "XRANGE",
-                "XREVRANGE",
-                "XLEN",
-                "XDEL",
-                "XDELEX",
-                "XACKDEL",
-                "XTRIM",
-                "XACK",
-                "XCLAIM",
-                "XAUTOCLAIM",
-                "XGROUP",
-                "XINFO",
-                "XPENDING",
-                "XSETID",
-            ]
-        ),
+        ("Other stream commands", "Use XACK and XDEL, inside MULTI and EXEC.", ["XDELEX", "XACKDEL"]),
         (
             "HyperLogLog and geospatial indexes",
             "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",

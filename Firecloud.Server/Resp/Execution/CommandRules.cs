@@ -60,10 +60,10 @@ internal static class CommandRules
         if (GetDatabaseError(call) is { } wrongDatabase)
             return wrongDatabase;
         // Scripts are exempt from this check, because they report too many keys with a different error.
-        var hasKeyCount = spec.Keys.CountAt > 0 && !spec.RunsScript;
-        if (spec.Keys.Last >= 0 && !hasKeyCount)
+        var hasMovableKeys = spec.Keys is { CountAt: > 0 } or { FindInOptions: not null } && !spec.RunsScript;
+        if (spec.Keys.Last >= 0 && !hasMovableKeys)
             return null;
-        var keyCount = hasKeyCount
+        var keyCount = hasMovableKeys
             ? spec.Keys.GetKeys(call.Arguments).Count()
             : (call.Count + spec.Keys.Last - spec.Keys.First + spec.Keys.Step) / spec.Keys.Step;
         return keyCount > Transaction.MaxKeys

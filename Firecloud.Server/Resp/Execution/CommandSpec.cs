@@ -27,7 +27,7 @@ internal enum CommandFlags
     /// <summary>The cost of the command does not grow with the size of the store.</summary>
     Fast = 16,
 
-    /// <summary>The command may block until a collection has an element to pop.</summary>
+    /// <summary>The command may block until a collection has an element for it.</summary>
     Blocking = 32,
 }
 
@@ -59,13 +59,15 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     public Func<byte[][], IEnumerable<byte[]>>? FindInOptions { get; init; }
 
     /// <summary>Gets a value indicating whether the command has no keys.</summary>
-    public bool IsEmpty => First == 0 && CountAt == 0;
+    public bool IsEmpty => First == 0 && CountAt == 0 && FindInOptions is null;
 
-    /// <summary>Returns the first of <see cref="GetKeys"/> without allocating memory, or null if there is none.</summary>
+    /// <summary>Returns the first of <see cref="GetKeys"/>, or null. Only a search of the options allocates memory.</summary>
     public byte[]? GetFirstKey(byte[][] arguments)
     {
         if (First > 0)
             return First < arguments.Length ? arguments[First] : null;
+        if (FindInOptions is not null)
+            return FindInOptions(arguments).FirstOrDefault();
         var hasCount = CountAt > 0 && CountAt + 1 < arguments.Length;
         return hasCount && RespNumber.TryParse(arguments[CountAt], out var count) && count > 0 ? arguments[CountAt + 1] : null;
     }
@@ -119,8 +121,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public required string Summary { get; init; }
 
     /// <summary>
-    /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, generic, transactions,
-    /// scripting or pubsub), or "firecloud" for Firecloud's extensions.
+    /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, stream, generic,
+    /// transactions, scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
     public required string Group { get; init; }
 
@@ -136,6 +138,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             "list" => ValueKind.List,
             "set" => ValueKind.Set,
             "sorted-set" => ValueKind.SortedSet,
+            "stream" => ValueKind.Stream,
             _ => null,
         };
 

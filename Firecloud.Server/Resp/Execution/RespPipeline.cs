@@ -108,7 +108,7 @@ internal sealed class RespPipeline : Pipeline
             if (Client.Account.Flow.IsClosed)
                 throw new OperationCanceledException();
             // The locks may have taken long. An element that is popped for a worker that has left meanwhile would be lost.
-            if (command.Call.Spec.Flags.HasFlag(CommandFlags.Blocking) && Client.HasInputEnded)
+            if (command.Call.Spec.Flags.HasFlag(CommandFlags.Blocking | CommandFlags.Write) && Client.HasInputEnded)
             {
                 command.Abort = FailureResults.Cancelled;
                 return;

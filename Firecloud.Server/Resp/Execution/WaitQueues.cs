@@ -58,7 +58,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
         }
     }
 
-    /// <summary>Appends a waiter to the queues of its keys. The caller must then call <see cref="CheckAsync"/>.</summary>
+    /// <summary>Appends a waiter to the queues of its keys. A pop must then call <see cref="CheckAsync"/>.</summary>
     public void Add(Waiter waiter)
     {
         lock (_lock)
@@ -72,6 +72,10 @@ internal sealed class WaitQueues(ServerContext server, string user)
                     TryWatch(queue);
                 }
                 waiter.Nodes.Add(queue.Waiters.AddLast(waiter));
+                if (waiter.Type != ValueKind.Stream)
+                    continue;
+                queue.HasHadReaders = true;
+                Refresh(queue);
             }
             if (!_isTicking)
                 _ = Task.Run(TickAsync);
@@ -94,7 +98,25 @@ internal sealed class WaitQueues(ServerContext server, string user)
                     queue.Count--;
                     Refresh(queue);
                 }
+                else if (waiter.Group is not null)
+                {
+                    Refresh(queue);
+                }
                 RemoveIfUnused(queue);
+            }
+        }
+    }
+
+    /// <summary>Wakes the oldest other consumers of a waiter's group, for the entries that the waiter will not take.</summary>
+    public void WakeConsumers(Waiter waiter, long count)
+    {
+        lock (_lock)
+        {
+            foreach (var node in waiter.Nodes)
+            {
+                var others = node.List!.Where(other => other != waiter && other.Group?.AsSpan().SequenceEqual(waiter.Group) == true);
+                foreach (var other in others.Take(int.CreateSaturating(count)))
+                    other.Wake(NowMs);
             }
         }
     }
@@ -119,12 +141,12 @@ internal sealed class WaitQueues(ServerContext server, string user)
         return results;
     }
 
-    // Reduces a read result to its type and element count, so that no memory must be reserved for the value. A string counts as
-    // one element.
+    // Reduces a read result to its type and element count, so that no memory must be reserved for the value. A string or a
+    // stream counts as one element.
     private static OperationResult Summarize(Key key, OperationResult result)
     {
         var count = result.Value is null ? 0L : 1;
-        if (result.Value is not null && ValueKinds.IsTree(result.ValueKind))
+        if (result is { Value: not null, ValueKind: not ValueKind.Stream } && ValueKinds.IsTree(result.ValueKind))
             count = TreeRoot.GetCount(result.Value);
         else if (result is { Value: not null, ValueKind: ValueKind.SortedSet })
             count = HashValue.CountFields(result.Value);
@@ -151,6 +173,23 @@ internal sealed class WaitQueues(ServerContext server, string user)
                 continue;
             node.Value.Wake(nowMs);
             remaining -= nowMs - node.Value.WokenMs < ClaimMs ? 1 : 0;
+        }
+        if (queue.HasHadReaders)
+            OfferStream(queue, state.ValueKind == ValueKind.Stream ? state.Version : RecordVersion.None, nowMs);
+    }
+
+    // A change wakes every XREAD, but only the oldest consumer of each group. Only consumers react to the loss of the stream.
+    private static void OfferStream(KeyQueue queue, RecordVersion version, long nowMs)
+    {
+        var servedGroups = new HashSet<byte[]>(BytesComparer.Instance);
+        foreach (var waiter in queue.Waiters.Where(waiter => waiter.Type == ValueKind.Stream))
+        {
+            if (waiter.Group is null ? version == RecordVersion.None : servedGroups.Contains(waiter.Group))
+                continue;
+            waiter.WakeIfChanged(queue.Key, version, nowMs);
+            var isStalled = waiter.IsWoken && nowMs - waiter.WokenMs >= ClaimMs;
+            if (waiter.Group is not null && !isStalled)
+                servedGroups.Add(waiter.Group);
         }
     }
 
@@ -279,6 +318,9 @@ internal sealed class WaitQueues(ServerContext server, string user)
         // The estimated number of elements.
         public long Count { get; set; }
 
+        // True once XREAD or XREADGROUP has waited for the key.
+        public bool HasHadReaders { get; set; }
+
         public long LastUsedMs { get; set; }
 
         public long? FailingSinceMs { get; set; }
@@ -291,7 +333,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
         public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
         {
-            if (watchEvent.Kind != WatchEventKind.Deleted)
+            if (watchEvent.Kind != WatchEventKind.Deleted || HasHadReaders)
                 queues.Refresh(this);
         }
 
@@ -302,18 +344,22 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
 /// <summary>A blocking command in the <see cref="WaitQueues"/>.</summary>
 /// <param name="call">The command.</param>
-/// <param name="keys">The distinct keys from which the command pops.</param>
+/// <param name="keys">The distinct keys for which the command waits.</param>
 internal sealed class Waiter(CommandCall call, Key[] keys)
 {
     private volatile bool _isWoken;
     private volatile bool _hasTimedOut;
     private volatile bool _hasFailed;
+    private Dictionary<Key, RecordVersion>? _seenVersions;
 
     public IClientContext Client => call.Client;
 
     public Key[] Keys => keys;
 
     public ValueKind? Type { get; } = call.Spec.RequiredKind;
+
+    /// <summary>Gets the consumer group of XREADGROUP, or null.</summary>
+    public byte[]? Group { get; init; }
 
     /// <summary>Gets the waiter's position in the queue of each key. The list is empty until the waiter is queued.</summary>
     public List<LinkedListNode<Waiter>> Nodes { get; } = [];
@@ -339,6 +385,15 @@ internal sealed class Waiter(CommandCall call, Key[] keys)
         WokenMs = nowMs;
         IsWoken = true;
         Client.Wake();
+    }
+
+    /// <summary>Wakes the waiter unless this version of the key has already woken it.</summary>
+    public void WakeIfChanged(Key key, RecordVersion version, long nowMs)
+    {
+        _seenVersions ??= [];
+        if (!_seenVersions.TryGetValue(key, out var seen) || seen != version)
+            Wake(nowMs);
+        _seenVersions[key] = version;
     }
 
     public void TimeOut()

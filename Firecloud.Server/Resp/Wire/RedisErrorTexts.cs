@@ -78,7 +78,7 @@ internal static partial class RedisErrorTexts
         "NOPERM No permissions to access a channel"
     );
 
-    public static bool Contains(string error) => Constant.Contains(error) || WithArgument().IsMatch(error);
+    public static bool Contains(string error) => Constant.Contains(error) || StreamErrors.Constant.Contains(error) || WithArgument().IsMatch(error);
 
     // Each alternative is anchored at the start, so that a client's bytes in another error cannot cause a match.
     [GeneratedRegex(
@@ -88,6 +88,10 @@ internal static partial class RedisErrorTexts
                     \ '[a-z_|-]+'\ command\z
                 | ERR\ Unsupported\ option\x20
                 | ERR\ Unrecognized\ option\ '
+                | ERR\ (?:Unrecognized\ XCLAIM\ option|unknown\ subcommand\ or\ wrong\ number\ of\ arguments\ for)\ '
+                | ERR\ Invalid\ (?:min-idle-time|[A-Z]+\ option)\ argument\ for\ X
+                | ERR\ The\ [A-Z]+\ option\ is\ only\ supported\ by\ XREADGROUP
+                | NOGROUP\x20
                 | NOPERM\ User\ \S+\ has\ no\ permissions\ to\ run\ the\ '[a-z_|-]+'\ command(?:\z|\.\x20Log\ in)
             )
             """,

@@ -9,9 +9,6 @@ internal static class BlockingCommands
 {
     private const string PopSyntax = "key [key …] timeout";
 
-    // The longest delay that a .NET timer supports. A larger timeout is treated as infinite.
-    private const double MaxTimeoutMs = uint.MaxValue - 1;
-
     private static readonly KeyPositions PopKeys = new(1, -2, 1);
     private static readonly KeyPositions MoveKeys = new(1, 2, 1);
     private static readonly KeyPositions CountedKeys = new() { CountAt = 2 };
@@ -75,7 +72,7 @@ internal static class BlockingCommands
         var text = call.Spec.Keys == CountedKeys ? call[1] : call.Arguments[^1];
         var isNumber = RespScore.TryParse(text, out var seconds);
         var ms = Math.Ceiling(seconds * 1000);
-        timeout = ms is > 0 and <= MaxTimeoutMs ? TimeSpan.FromMilliseconds(ms) : Timeout.InfiniteTimeSpan;
+        timeout = BlockingCommand.ToTimeout(ms);
         return !isNumber ? RespFloats.GetScoreError(text, "ERR timeout is not a float or out of range")
             : ms < 0 ? "ERR timeout is negative"
             : ms > long.MaxValue ? "ERR timeout is out of range"

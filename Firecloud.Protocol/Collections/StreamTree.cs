@@ -1,0 +1,164 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>Reads and edits a stream during one run of an operation. It throws the exceptions of a tree.</summary>
+internal sealed class StreamTree
+{
+    /// <param name="tree">The records of the stream. The tree is empty if the key does not exist.</param>
+    public StreamTree(TreeCollection tree)
+    {
+        Tree = tree;
+        if (!Exists)
+            return;
+        var (position, record) = tree.Locate(StreamMetadata.Key);
+        Length = position;
+        Metadata = StreamMetadata.Decode(record ?? throw new MalformedBytesException("The stream has no metadata."));
+    }
+
+    /// <summary>Gets the tree with all edits so far.</summary>
+    public TreeCollection Tree { get; private set; }
+
+    public bool Exists => Tree.Count > 0;
+
+    public long Length { get; private set; }
+
+    public StreamMetadata Metadata { get; private set; }
+
+    /// <summary>Gets the ID of the oldest entry, or 0-0 if there is none.</summary>
+    public StreamId FirstEntryId => GetIdAt(0);
+
+    /// <summary>Gets the ID of the newest entry, or 0-0 if there is none.</summary>
+    public StreamId LastEntryId => GetIdAt(Length - 1);
+
+    public long CountBefore(StreamId id) =>
+        id == default ? 0
+        : id.Value > Metadata.LastId.Value ? Length
+        : Math.Min(Length, Tree.GetPosition(StreamEntry.GetKey(id)));
+
+    public long CountAfter(StreamId id) => id == StreamId.Max ? 0 : Length - CountBefore(new(id.Value + 1));
+
+    /// <summary>Returns up to <paramref name="count"/> entries from one end of an inclusive range.</summary>
+    public StreamEntry[] GetRange(StreamId first, StreamId last, long count, bool isDescending = false)
+    {
+        var start = CountBefore(first);
+        var end = Length - CountAfter(last);
+        count = Math.Min(count, end - start);
+        var records = isDescending ? Tree.GetRange(end - count, end) : Tree.GetRange(start, start + count);
+        var entries = Array.ConvertAll(records, StreamEntry.Decode);
+        CheckOrder(entries.Select(entry => entry.Id));
+        if (isDescending)
+            Array.Reverse(entries);
+        return entries;
+    }
+
+    public StreamEntry[] GetAfter(StreamId id, long count) => id == StreamId.Max ? [] : GetRange(new(id.Value + 1), StreamId.Max, count);
+
+    /// <summary>Returns the entries that exist among the given IDs.</summary>
+    public Dictionary<StreamId, StreamEntry> Find(IEnumerable<StreamId> ids) =>
+        FindRecords(ids.Distinct().Select(StreamEntry.GetKey)).Select(StreamEntry.Decode).ToDictionary(entry => entry.Id);
+
+    /// <summary>Adds an entry whose ID is above the last ID, and creates the stream if necessary.</summary>
+    public void Append(StreamEntry entry)
+    {
+        Metadata = Metadata with { LastId = entry.Id, EntriesAdded = Metadata.EntriesAdded + 1 };
+        Tree = Tree.Splice(Length, Exists ? 1 : 0, [entry.Encode(), Metadata.Encode()]);
+        Length++;
+    }
+
+    /// <summary>Replaces the metadata, and creates the stream if necessary.</summary>
+    public void SetMetadata(StreamMetadata metadata)
+    {
+        Metadata = metadata;
+        Tree = Tree.Splice(Length, Exists ? 1 : 0, [metadata.Encode()]);
+    }
+
+    /// <summary>Removes between 0 and <see cref="Length"/> of the oldest entries.</summary>
+    public void RemoveFirst(long count)
+    {
+        Tree = Tree.RemoveRange(0, count);
+        Length -= count;
+    }
+
+    /// <summary>Removes entries, and returns the number of those that existed.</summary>
+    public long Remove(IEnumerable<StreamId> ids)
+    {
+        var records = FindRecords(ids.Distinct().Select(StreamEntry.GetKey));
+        if (records.Length == 0)
+            return 0;
+        var highest = records.Max(record => StreamId.FromKey(record.Name).Value);
+        if (highest > Metadata.MaxDeletedId.Value)
+            SetMetadata(Metadata with { MaxDeletedId = new(highest) });
+        ReplaceRecords(records, []);
+        Length -= records.Length;
+        return records.Length;
+    }
+
+    public ConsumerGroup? FindGroup(byte[] name) =>
+        Tree.Find(StreamGroup.GetKey(name)) is { } record ? new(this, StreamGroup.Decode(record)) : null;
+
+    public long CountGroups() => CountRecords([StreamRecords.GetPrefix(StreamTag.Group)])[0];
+
+    public ConsumerGroup[] GetGroups() =>
+        Array.ConvertAll(GetRecords(StreamRecords.GetPrefix(StreamTag.Group)), record => new ConsumerGroup(this, StreamGroup.Decode(record)));
+
+    /// <summary>Adds a group that does not exist, and creates the stream if necessary.</summary>
+    public void AddGroup(StreamGroup group)
+    {
+        if (!Exists)
+            SetMetadata(default);
+        ReplaceRecords([], [group.Encode()]);
+    }
+
+    /// <summary>Rejects the repeated IDs of a forged tree, which would multiply the work of an operation.</summary>
+    internal static void CheckOrder(IEnumerable<StreamId> ids)
+    {
+        var previous = UInt128.Zero;
+        foreach (var id in ids)
+            previous = id.Value > previous ? id.Value : throw new MalformedBytesException(StreamRecords.OutOfOrder);
+    }
+
+    internal CollectionMember[] FindRecords(IEnumerable<byte[]> keys) => [.. Tree.Find([.. keys]).OfType<CollectionMember>()];
+
+    /// <summary>Returns the number of records with each key prefix.</summary>
+    internal long[] CountRecords(IEnumerable<byte[]> prefixes)
+    {
+        var bounds = Tree.GetPositions(prefixes.SelectMany(prefix => new[] { prefix, GetEndKey(prefix) }));
+        return [.. bounds.Chunk(2).Select(pair => Math.Max(0, pair[1] - pair[0]))];
+    }
+
+    /// <summary>Returns the records with a key prefix, optionally only the first ones in an inclusive range of keys.</summary>
+    internal CollectionMember[] GetRecords(byte[] prefix, byte[]? first = null, byte[]? last = null, long count = long.MaxValue)
+    {
+        var bounds = Tree.GetPositions([first ?? prefix, GetEndKey(last ?? prefix)]);
+        var records = Tree.GetRange(bounds[0], bounds[0] + Math.Min(count, bounds[1] - bounds[0]));
+        return Array.TrueForAll(records, record => record.Name.AsSpan().StartsWith(prefix))
+            ? records
+            : throw new MalformedBytesException(StreamRecords.OutOfOrder);
+    }
+
+    /// <summary>Returns the IDs of the first and the last record with a key prefix, or nothing if there is none.</summary>
+    internal StreamId[] GetIdBounds(byte[] prefix) =>
+        Tree.GetPositions([prefix, GetEndKey(prefix)]) is [var start, var end] && start < end
+            ? Array.ConvertAll(Tree.GetAt([start, end - 1]), record => StreamId.FromKey(record.Name))
+            : [];
+
+    internal void ReplaceRecords(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added) =>
+        Tree = Tree.Replace(removed, added);
+
+    internal void RemoveRecords(byte[] prefix)
+    {
+        var bounds = Tree.GetPositions([prefix, GetEndKey(prefix)]);
+        Tree = Tree.RemoveRange(bounds[0], bounds[1] - bounds[0]);
+    }
+
+    // Returns the lowest key above all keys with the prefix. It exists because no tag is 255.
+    private static byte[] GetEndKey(byte[] prefix)
+    {
+        var key = prefix.AsSpan().TrimEnd(byte.MaxValue).ToArray();
+        key[^1]++;
+        return key;
+    }
+
+    private StreamId GetIdAt(long position) => Length == 0 ? default : StreamId.FromKey(Tree.GetAt([position])[0].Name);
+}

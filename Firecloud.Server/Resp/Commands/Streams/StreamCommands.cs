@@ -1,0 +1,129 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+using static Firecloud.Server.Resp.Execution.Responses;
+
+namespace Firecloud.Server.Resp.Commands.Streams;
+
+/// <summary>Implements the Redis commands that add, list and remove the entries of one stream.</summary>
+internal static class StreamCommands
+{
+    public static readonly CommandSpec[] All =
+    [
+        Define("XADD", -5, Writes | Fast, "5.0.0", $"key [NOMKSTREAM] [{StreamTrim.Syntax}] * | id field value [field value …]",
+            "Appends an entry, trims like XTRIM and returns the ID. `*` is the cluster time, or the next ID if that is higher.", Add, SizeDifference),
+        Define("XTRIM", -4, Writes, "5.0.0", $"key {StreamTrim.Syntax}", "Removes the oldest entries and returns their number.", Trim, StreamTrim.Difference),
+        Define("XLEN", 2, Reads | Fast, "5.0.0", "key", "Returns the number of entries.", call => new StreamArguments(call, 2).Run(stream => stream.Length)),
+        Define("XRANGE", -4, Reads, "5.0.0", "key start end [COUNT count]", "Returns the entries in a range of IDs.", call => GetRange(call, isDescending: false)),
+        Define("XREVRANGE", -4, Reads, "5.0.0", "key end start [COUNT count]", "Acts like XRANGE in descending order.", call => GetRange(call, isDescending: true)),
+        Define("XDEL", -3, Writes | Fast, "5.0.0", "key id [id …]", "Removes entries and returns their number.", Delete),
+        Define("XSETID", -3, Writes | Fast, "5.0.0", "key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the last ID of a stream.", SetId),
+    ];
+
+    private static ResponseWriter Add(CommandCall call)
+    {
+        var arguments = new StreamArguments(call, 2);
+        var trim = new StreamTrim();
+        var creates = true;
+        while (true)
+        {
+            if (arguments.TryRead("NOMKSTREAM"))
+                creates = false;
+            else if (!trim.TryReadOption(arguments))
+                break;
+        }
+        var (lowest, highest) = ReadNewId(arguments);
+        trim.Validate(arguments, needsStrategy: false);
+        if (arguments.Remaining == 0 || arguments.Remaining % 2 != 0)
+            arguments.Fail(RespErrors.WrongArity(call.Spec.LowerName));
+        arguments.Require(highest != default, StreamErrors.ZeroId);
+        var entry = StreamEntry.Create(default, call.Arguments.AsSpan(call.Count - arguments.Remaining));
+        return arguments.Run(stream =>
+        {
+            if (!stream.Exists && !creates)
+                return null;
+            var last = stream.Metadata.LastId;
+            if (last.Value >= highest.Value)
+                return Fail(last == StreamId.Max ? StreamErrors.IdsExhausted : StreamErrors.IdTooLow);
+            var preferred = lowest ?? new StreamId((ulong)call.GetNowMs(), 0);
+            var id = new StreamId(UInt128.Max(preferred.Value, last.Value + 1));
+            stream.Append(entry with { Id = id });
+            trim.Apply(stream);
+            return id;
+        });
+    }
+
+    // Returns the range of IDs that the client accepts. Without a lower bound, it starts at the current time.
+    private static (StreamId? Lowest, StreamId Highest) ReadNewId(StreamArguments arguments)
+    {
+        if (arguments.Remaining == 0 || arguments.TryRead("*"))
+            return (null, StreamId.Max);
+        var text = arguments.Read().AsSpan();
+        if (text.EndsWith("-*"u8) && text.Count((byte)'-') == 1)
+            return (arguments.ParseId(text[..^2]), arguments.ParseId(text[..^2], ulong.MaxValue));
+        var id = arguments.ParseId(text);
+        return (id, id);
+    }
+
+    private static ResponseWriter Trim(CommandCall call)
+    {
+        var arguments = new StreamArguments(call, 2);
+        var trim = new StreamTrim();
+        while (arguments.Remaining > 0)
+            arguments.Require(trim.TryReadOption(arguments), RespErrors.Syntax);
+        trim.Validate(arguments, needsStrategy: true);
+        return arguments.Run(stream => trim.Apply(stream));
+    }
+
+    private static ResponseWriter GetRange(CommandCall call, bool isDescending)
+    {
+        var arguments = new StreamArguments(call, 2);
+        var from = arguments.ReadBound(isEnd: isDescending);
+        var to = arguments.ReadBound(isEnd: !isDescending);
+        var count = long.MaxValue;
+        while (arguments.TryRead("COUNT", 1))
+            count = Math.Max(0, arguments.ReadInteger());
+        arguments.RequireEnd();
+        return arguments.Run(stream =>
+            count == 0 && stream.Exists ? NullArray : stream.GetRange(isDescending ? to : from, isDescending ? from : to, count, isDescending)
+        );
+    }
+
+    private static ResponseWriter Delete(CommandCall call)
+    {
+        var arguments = new StreamArguments(call, 2);
+        var ids = arguments.ReadIds();
+        arguments.RequireEnd(StreamErrors.InvalidId);
+        return arguments.Run(stream => stream.Remove(ids));
+    }
+
+    private static ResponseWriter SetId(CommandCall call)
+    {
+        var arguments = new StreamArguments(call, 2);
+        var id = arguments.ReadId();
+        long? added = null;
+        StreamId deleted = default;
+        while (arguments.Remaining > 0)
+        {
+            if (arguments.TryRead("ENTRIESADDED", 1))
+                added = arguments.ReadAtLeast(0, StreamErrors.NegativeEntriesAdded);
+            else if (arguments.TryRead("MAXDELETEDID", 1))
+                deleted = arguments.ReadId();
+            else
+                arguments.Fail(RespErrors.Syntax);
+        }
+        arguments.Require(id.Value >= deleted.Value, StreamErrors.IdBelowDeleted);
+        return arguments.RunIfExists(stream =>
+        {
+            if (id.Value < stream.LastEntryId.Value)
+                return Fail(StreamErrors.IdBelowEntry);
+            if (added < stream.Length)
+                return Fail(StreamErrors.AddedBelowLength);
+            var old = stream.Metadata;
+            stream.SetMetadata(new(id, deleted == default ? old.MaxDeletedId : deleted, added ?? old.EntriesAdded));
+            return Ok;
+        });
+    }
+}

@@ -1,0 +1,103 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+
+namespace Firecloud.Server.Resp.Commands.Streams;
+
+/// <summary>Implements the Redis XINFO command.</summary>
+internal static class StreamInfoCommand
+{
+    private const int DefaultCount = 10;
+
+    public static readonly CommandSpec[] All =
+    [
+        Define("XINFO", -2, Reads, "5.0.0", "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
+            "Describes a stream, its groups or the consumers of a group.", Plan,
+            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. The `radix-tree` fields count pages.") with
+        {
+            Keys = new KeyPositions(2, 2, 1),
+            Subcommands = ["CONSUMERS", "GROUPS", "STREAM"],
+        },
+    ];
+
+    private static ResponseWriter Plan(CommandCall call)
+    {
+        var arguments = new StreamArguments(call, 3);
+        if (call.Count == 3 && call.Is(1, "GROUPS"))
+            return arguments.RunIfExists(stream => Array.ConvertAll(stream.GetGroups(), DescribeGroup));
+        if (call.Count == 4 && call.Is(1, "CONSUMERS"))
+            return arguments.RunIfExists(stream =>
+                stream.FindGroup(call[3]) is { } group ? DescribeConsumers(group, call.GetNowMs()) : Responses.Fail(StreamErrors.NoGroup(call[2], call[3]))
+            );
+        if (call.Count < 3 || !call.Is(1, "STREAM"))
+            return Subcommands.HandleUnmatched(call);
+        var isFull = arguments.TryRead("FULL");
+        var requested = isFull && arguments.TryRead("COUNT", 1) ? arguments.ReadInteger() : DefaultCount;
+        var count = requested < 0 ? DefaultCount : requested;
+        arguments.RequireEndOfSubcommand();
+        return arguments.RunIfExists(stream => isFull ? DescribeInFull(stream, count == 0 ? long.MaxValue : count) : Describe(stream));
+    }
+
+    private static (object, object?)[] GetCommonFields(StreamTree stream) =>
+        [
+            ("length", stream.Length),
+            ("radix-tree-keys", stream.Tree.Root!.PageCount),
+            ("radix-tree-nodes", stream.Tree.Root.PageCount + 1),
+            ("last-generated-id", stream.Metadata.LastId),
+            ("max-deleted-entry-id", stream.Metadata.MaxDeletedId),
+            ("entries-added", stream.Metadata.EntriesAdded),
+            ("recorded-first-entry-id", stream.FirstEntryId),
+        ];
+
+    private static object Describe(StreamTree stream) =>
+        Map([
+            .. GetCommonFields(stream),
+            ("groups", stream.CountGroups()),
+            ("first-entry", stream.GetRange(default, StreamId.Max, 1) is [var first] ? first : null),
+            ("last-entry", stream.GetRange(default, StreamId.Max, 1, isDescending: true) is [var last] ? last : null),
+        ]);
+
+    private static object DescribeInFull(StreamTree stream, long count) =>
+        Map([
+            .. GetCommonFields(stream),
+            ("entries", stream.GetRange(default, StreamId.Max, count)),
+            ("groups", Array.ConvertAll(stream.GetGroups(), group => DescribeInFull(group, count))),
+        ]);
+
+    private static (object, object?)[] GetProgress(ConsumerGroup group) =>
+        [
+            ("last-delivered-id", group.State.LastId),
+            ("entries-read", group.State.EntriesRead == StreamGroup.UnknownCount ? null : group.State.EntriesRead),
+            ("lag", new StreamCounter(group.Stream).GetLag(group.State)),
+        ];
+
+    private static object DescribeGroup(ConsumerGroup group) =>
+        Map([("name", group.State.Name), ("consumers", group.CountConsumers()), ("pending", group.CountPending()), .. GetProgress(group)]);
+
+    private static object DescribeInFull(ConsumerGroup group, long count)
+    {
+        var consumers = Array.ConvertAll(group.GetConsumers(), each =>
+            Map(
+                ("name", each.Consumer.Name),
+                ("seen-time", each.Consumer.SeenAtMs),
+                ("pel-count", each.PendingCount),
+                ("pending", GetPending(each.Consumer.Name).Select(entry => Row(entry.Id, entry.DeliveredAtMs, entry.DeliveryCount)))
+            )
+        );
+        return Map([
+            ("name", group.State.Name),
+            .. GetProgress(group),
+            ("pel-count", group.CountPending()),
+            ("pending", GetPending(null).Select(entry => Row(entry.Id, entry.Consumer, entry.DeliveredAtMs, entry.DeliveryCount))),
+            ("consumers", consumers),
+        ]);
+
+        StreamPendingEntry[] GetPending(byte[]? consumer) => group.GetPending(consumer, default, StreamId.Max, count);
+    }
+
+    private static IEnumerable<object> DescribeConsumers(ConsumerGroup group, long nowMs) =>
+        group.GetConsumers().Select(each =>
+            Map(("name", each.Consumer.Name), ("pending", each.PendingCount), ("idle", Math.Max(0, nowMs - each.Consumer.SeenAtMs))));
+}

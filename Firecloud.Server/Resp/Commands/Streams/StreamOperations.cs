@@ -1,0 +1,43 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands.Streams;
+
+/// <summary>Runs the functions of stream commands, which return results for <see cref="StreamResponses"/>.</summary>
+internal static class StreamOperations
+{
+    /// <summary>Returns the cluster time. Call it inside an operation, which can run long after it was planned.</summary>
+    public static long GetNowMs(this CommandCall call) => call.Server.Node.ClusterNow.ToUnixTimeMilliseconds();
+
+    public static CollectionOperation CreateRead(Action<StreamTree> read) =>
+        CollectionOperation.Read(ValueKind.Stream, tree => read(new StreamTree((TreeCollection)tree)));
+
+    public static CollectionOperation CreateEdit(Action<StreamTree> edit) =>
+        CollectionOperation.Edit(ValueKind.Stream, tree =>
+        {
+            var stream = new StreamTree(tree);
+            edit(stream);
+            return stream.Tree;
+        });
+
+    /// <summary>Applies a function to the command's stream, unless the arguments are invalid.</summary>
+    public static ResponseWriter Run(this StreamArguments arguments, Func<StreamTree, object?> run)
+    {
+        if (arguments.Error is { } error)
+            return Responses.Fail(error);
+        var call = arguments.Call;
+        object? result = null;
+        call.ReleaseElements = () => result = null;
+        var operation = call.Spec.Flags.HasFlag(CommandFlags.Write) ? CreateEdit(Apply) : CreateRead(Apply);
+        var request = call.Submit(call[call.Spec.Keys.First], operation);
+        return Responses.RespondTo(request, (writer, _) => StreamResponses.Write(writer, result));
+
+        void Apply(StreamTree stream) => result = run(stream);
+    }
+
+    /// <summary>Applies a function to the command's stream, or responds with the given error if it does not exist.</summary>
+    public static ResponseWriter RunIfExists(this StreamArguments arguments, Func<StreamTree, object?> run, string error = "ERR no such key") =>
+        arguments.Run(stream => stream.Exists ? run(stream) : Responses.Fail(error));
+}

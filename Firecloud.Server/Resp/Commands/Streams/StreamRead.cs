@@ -1,0 +1,137 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Streams.StreamOperations;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+
+namespace Firecloud.Server.Resp.Commands.Streams;
+
+/// <summary>Plans the attempts of one XREAD or XREADGROUP command.</summary>
+/// <remarks>
+/// An attempt sets the properties when its response is written, because the results of its operations can be released afterwards.
+/// </remarks>
+internal sealed class StreamRead(StreamReadOptions options)
+{
+    public static readonly CommandSpec[] All =
+    [
+        Define("XREAD", -4, CommandFlags.ReadOnly, "[COUNT count] [BLOCK ms]",
+            "Returns the entries after an ID in each stream, or null. `$` is the last ID, and `+` selects the newest entry."),
+        Define("XREADGROUP", -7, CommandFlags.Write, "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK]",
+            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID."),
+    ];
+
+    /// <summary>Gets the IDs after which the latest attempt of XREAD has read.</summary>
+    public StreamId[] Positions { get; private set; } = [];
+
+    /// <summary>Gets the largest number of undelivered entries that the latest probe has found in one stream.</summary>
+    public long UndeliveredCount { get; private set; }
+
+    public ResponseWriter Plan(CommandCall call) =>
+        options.Error is { } error ? Responses.Fail(error)
+        : options.Group is null ? PlanRead(call)
+        : PlanDelivery(call);
+
+    /// <summary>Plans a read that sets <see cref="UndeliveredCount"/>. Its response is null or an error.</summary>
+    public ResponseWriter PlanProbe(CommandCall call)
+    {
+        var counts = new long[options.Sources.Length];
+        var getError = SubmitToGroups(call, CreateRead, (i, group) => counts[i] = group.Stream.CountAfter(group.State.LastId));
+        return writer =>
+        {
+            UndeliveredCount = counts.Max();
+            Respond(writer, getError(), []);
+        };
+    }
+
+    private static CommandSpec Define(string name, int arity, CommandFlags flags, string syntax, string summary) =>
+        new(name, arity, flags | CommandFlags.Blocking)
+        {
+            Group = "", // CommandTable assigns the group.
+            Since = "5.0.0",
+            Syntax = $"{syntax} STREAMS key [key …] id [id …]",
+            Keys = new KeyPositions { FindInOptions = StreamReadOptions.FindKeys },
+            Summary = summary,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Differences = "See [Blocking commands](redis-protocol.md#blocking-commands).",
+            Plan = call => new StreamRead(new(call)).Plan(call),
+            RunsWhen = call => call.Session.Transaction is null && !call.IsInScript && new StreamReadOptions(call).MayBlock,
+            Run = call => new BlockingStreamRead(call, new(call)).RunAsync(),
+        };
+
+    private ResponseWriter PlanRead(CommandCall call)
+    {
+        var positions = new StreamId[options.Sources.Length];
+        var results = new StreamEntry[]?[positions.Length];
+        RespRequest[] reads = [.. options.Sources.Select((source, i) => call.Submit(source.Key, CreateRead(stream => Read(i, stream))))];
+        return writer =>
+        {
+            Positions = [.. positions];
+            Respond(writer, Array.Find(reads, read => read.Error is not null)?.Error, results);
+        };
+
+        void Read(int index, StreamTree stream)
+        {
+            var source = options.Sources[index];
+            var startsAtLast = source.IncludesLast && stream.Length > 0;
+            positions[index] = source.After ?? (startsAtLast ? new(stream.LastEntryId.Value - 1) : stream.Metadata.LastId);
+            results[index] = NullIfEmpty(stream.GetAfter(positions[index], options.Count));
+        }
+    }
+
+    private ResponseWriter PlanDelivery(CommandCall call)
+    {
+        var results = new StreamEntry[]?[options.Sources.Length];
+        call.ReleaseElements = () => Array.Clear(results);
+        // A command that fails must deliver nothing, so several streams are all checked first.
+        var getError = results.Length == 1 ? SubmitToGroups(call, CreateEdit, Deliver) : SubmitToGroups(call, CreateRead, (_, _) => { });
+        var isValid = false;
+        foreach (var (index, source) in results.Length == 1 ? [] : options.Sources.Index())
+        {
+            call.SubmitDependent(source.Key, () =>
+            {
+                isValid = index == 0 ? getError() is null : isValid;
+                return isValid ? CreateEdit(stream => TryUseGroup(stream, index, Deliver)) : null;
+            });
+        }
+        return writer => Respond(writer, getError(), results);
+
+        void Deliver(int index, ConsumerGroup group) =>
+            results[index] = options.Sources[index].After is { } after
+                ? group.DeliverPending(options.Consumer, after, options.Count, call.GetNowMs())
+                : NullIfEmpty(group.DeliverNew(options.Consumer, options.Count, options.NeedsAck, call.GetNowMs()));
+    }
+
+    // Submits an operation on the group in each stream. The returned function provides their first error.
+    private Func<string?> SubmitToGroups(CommandCall call, Func<Action<StreamTree>, CollectionOperation> create, Action<int, ConsumerGroup> use)
+    {
+        var sources = options.Sources;
+        var hasGroup = new bool[sources.Length];
+        RespRequest[] requests = [.. sources.Select((source, i) => call.Submit(source.Key, create(stream => hasGroup[i] = TryUseGroup(stream, i, use))))];
+        return () => requests.Select(GetError).FirstOrDefault(error => error is not null);
+
+        string? GetError(RespRequest request, int i) =>
+            request.Error ?? (hasGroup[i] ? null : $"{StreamErrors.NoKeyOrGroup(sources[i].Key, options.Group!)} in XREADGROUP with GROUP option");
+    }
+
+    private bool TryUseGroup(StreamTree stream, int index, Action<int, ConsumerGroup> use)
+    {
+        if (stream.FindGroup(options.Group!) is not { } group)
+            return false;
+        use(index, group);
+        return true;
+    }
+
+    private static StreamEntry[]? NullIfEmpty(StreamEntry[] entries) => entries.Length == 0 ? null : entries;
+
+    private void Respond(RespWriter writer, string? error, StreamEntry[]?[] results)
+    {
+        var streams = options.Sources.Zip(results, (source, entries) => (Key: (object)source.Key, Entries: (object?)entries))
+            .Where(stream => stream.Entries is not null).ToArray();
+        if (error is not null)
+            writer.Error(error);
+        else if (streams.Length == 0)
+            writer.NullArray();
+        else
+            Write(writer, writer.Protocol == 3 ? Map(streams) : Array.ConvertAll(streams, stream => Row(stream.Key, stream.Entries)));
+    }
+}
