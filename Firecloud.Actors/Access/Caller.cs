@@ -4,6 +4,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -91,16 +92,17 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
                 : AccessLevel.Write,
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null
-                : PageKeys.Contains(request.Key.Span) ? PageKeys.GetCollectionKey(request.Key.Span).ToArray()
+                : PageKeys.Contains(request.Key.Span)
+                    ? DatabaseKeys.TrimPrefix(PageKeys.GetCollectionKey(request.Key.Span)).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
         ) ?? GetCommitDenial(request);
 
     /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
-    public string? GetDenial(KeyInterval interval) =>
+    public string? GetDenial(KeyInterval interval, RangeScope scope) =>
         GetDenial(AccessLevel.Read)
         ?? (
-            Principal.Prefixes.Count > 0 && !interval.IsEmpty && Principal.Scope.GetFirstPart(interval, isReverse: false) is null
-                ? DescribeKeyDenial(interval.Start)
+            Principal.Prefixes.Count > 0 && !interval.IsEmpty && scope.GetFirstPart(interval, isReverse: false) is null
+                ? DescribeKeyDenial(DatabaseKeys.ToName(interval.Start))
                 : null
         );
 
@@ -124,7 +126,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         return null;
     }
 
-    private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
+    private static byte[] GetKeyOrLockName(byte[] key) =>
+        LockNames.IsLockKey(key) ? KeyNames.Get(key).ToArray() : DatabaseKeys.ToName(key);
 
     // Checks that the caller may write every key listed in a transaction's commit record. Nodes apply those writes with full
     // rights, so a forged record could otherwise change other users' keys.

@@ -12,6 +12,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -324,16 +325,18 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <param name="user">The user for whom the keys are read.</param>
     /// <param name="cancellationToken">A token that ends the wait for the response.</param>
     /// <param name="flow">The fair-queuing flow to charge for the read, or null to create one for the user.</param>
+    /// <param name="scope">The keys that the user may read, or null for those in database 0.</param>
     internal Task<RangeResponse> ReadRangeAsync(
         RangeRequest request,
         Principal user,
         CancellationToken cancellationToken,
-        Flow? flow = null
+        Flow? flow = null,
+        RangeScope? scope = null
     )
     {
         if (_context.TestHooks?.FilterRangeRequest() is { } refusal)
             return Task.FromResult(RangeResponse.Refused(refusal));
-        var local = new LocalRangeRequest(request, user.Scope, flow ?? new Flow(user.Name));
+        var local = new LocalRangeRequest(request, scope ?? user.Scope, flow ?? new Flow(user.Name));
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);
     }

@@ -123,11 +123,14 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     {
         var replyTo = new ReplyTarget(Sender);
         var needsAdmin = request.ReadsReservedKeys || request.WithStatistics || !request.MissingShards.IsEmpty;
-        var scope = request.ReadsReservedKeys ? RangeScope.Reserved : caller.Principal.Scope;
+        var scope =
+            request.ReadsReservedKeys ? RangeScope.Reserved
+            : request.InAllDatabases ? RangeScope.ForAllDatabases(caller.Principal.Prefixes)
+            : caller.Principal.Scope;
         var error =
             request.InLeafOrder ? "Clients cannot read in leaf order. Read in key order instead."
             : needsAdmin ? caller.GetDenial(AccessLevel.Admin)
-            : caller.GetDenial(request.Interval);
+            : caller.GetDenial(request.Interval, scope);
         if (error is not null)
         {
             _denials.Log(_node, caller, "Range", request.Interval.Start);

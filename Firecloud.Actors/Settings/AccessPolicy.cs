@@ -59,9 +59,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     public Credential? Credential { get; init; }
 
     /// <summary>
-    /// Gets the key ranges that this principal's range reads may return. The access level must be checked separately.
+    /// Gets the key ranges of database 0 that this principal may read. The access level must be checked separately.
     /// </summary>
-    public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
+    public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.DefaultDatabase : new RangeScope(Prefixes);
 
     /// <summary>Creates the principal of a configured user.</summary>
     public static Principal From(UserSettings user) =>

@@ -48,7 +48,10 @@ internal sealed class BackupWriter : IDisposable
         BackupFormat.Write(_records, record);
         Records += record.KeyCount;
         Bytes += record.Size;
-        _longest = (Math.Max(_longest.Key, record.Key.Length), Math.Max(_longest.Value, Chunks.GetLimitedBytes(record)));
+        _longest = (
+            Math.Max(_longest.Key, DatabaseKeys.TrimPrefix(record.Key).Length),
+            Math.Max(_longest.Value, Chunks.GetLimitedBytes(record))
+        );
         if (_records.Length >= BackupFormat.BlockSize)
             WriteRecords();
     }

@@ -1,5 +1,6 @@
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Backup;
@@ -12,8 +13,8 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 {
     private readonly RestoreEpoch _epoch = new(client, savedAt: null);
 
-    /// <summary>Gets the distinct prefixes of the keys to read.</summary>
-    public IReadOnlyList<byte[]> Prefixes { get; init; } =
+    /// <summary>Gets the distinct prefixes of the stored keys to read. Each prefix covers one database.</summary>
+    public IEnumerable<byte[]> Prefixes { get; init; } =
     [
         [],
     ];
@@ -28,11 +29,10 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     {
         ThrowIfKeysAreHidden(cluster);
         var records = Prefixes
-            .Where(prefix => !Prefixes.Any(other => other.Length < prefix.Length && prefix.AsSpan().StartsWith(other)))
+            .Where(prefix => !Prefixes.Any(other => IsNested(prefix, other)))
+            .Select(prefix => KeyRange.Prefix(DatabaseKeys.ToName(prefix)) with { Database = DatabaseKeys.GetNumber(prefix) })
             .ToAsyncEnumerable()
-            .SelectMany(prefix =>
-                FirecloudScans.ReadPagesAsync(client.Operations, KeyRange.Prefix(prefix), null, withValues: true, isBulk: true)
-            )
+            .SelectMany(range => FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues: true, isBulk: true))
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
         await foreach (var record in new ChunkReader(client, stop).ExpandAsync(records).ConfigureAwait(false))
             yield return new SourceRecord(record);
@@ -51,10 +51,15 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) =>
         new RecordLoader(client, step, stop).DeleteAsync(keys);
 
+    private static bool IsNested(byte[] inner, byte[] outer) =>
+        outer.Length < inner.Length
+        && inner.AsSpan().StartsWith(outer)
+        && DatabaseKeys.GetNumber(inner) == DatabaseKeys.GetNumber(outer);
+
     // A scan skips the keys that the client may not read, so a transfer would omit them or even delete them from its target.
     private void ThrowIfKeysAreHidden(ClusterView view)
     {
-        if (!IsSource || Prefixes.FirstOrDefault(prefix => !view.MayAccess(prefix)) is not { } hidden)
+        if (!IsSource || Prefixes.Select(DatabaseKeys.ToName).FirstOrDefault(prefix => !view.MayAccess(prefix)) is not { } hidden)
             return;
         throw new FirecloudRefusedException(
             RefusalReason.PermissionDenied,

@@ -13,6 +13,7 @@ namespace Firecloud.Client.Backup;
 /// <summary>Exports and imports keys in the JSON Lines format, which has one JSON object per line.</summary>
 internal static class FirecloudLines
 {
+    private const string DatabaseName = "database";
     private const string ExpiryName = "expiresAtMs";
     private const string LeaseName = "leaseMs";
     private const int OutputBufferBytes = 32 << 10;
@@ -151,7 +152,9 @@ internal static class FirecloudLines
         using (var json = new Utf8JsonWriter(line, WriterOptions))
         {
             json.WriteStartObject();
-            ValueFormat.WriteBytes(json, "key", record.Key);
+            ValueFormat.WriteBytes(json, "key", DatabaseKeys.ToName(record.Key));
+            if (DatabaseKeys.GetNumber(record.Key) is > 0 and var database)
+                json.WriteNumber(DatabaseName, database);
             if (record.IsChunk)
             {
                 var type = ValueKinds.ToType(record.ValueKind);
@@ -203,11 +206,20 @@ internal static class FirecloudLines
             ? fields
             : HashValue.Encode(CollectionValue.Decode(fields, ValueKind.Hash).Select(f => (f.Name.ToArray(), f.Value.ToArray())));
 
+    private static int ReadDatabase(JsonElement value, long lineNumber) =>
+        value.ValueKind == JsonValueKind.Number && value.TryGetInt32(out var database) && DatabaseKeys.Exists(database)
+            ? database
+            : throw new ImportLineException(
+                lineNumber,
+                $"\"{DatabaseName}\" must be an integer from 0 to {DatabaseKeys.Count - 1}."
+            );
+
     private static BackupRecord ReadRecord(JsonElement line, long lineNumber)
     {
         byte[]? key = null,
             value = null;
         var version = RecordVersion.None;
+        var database = 0;
         var expiresAt = 0L;
         var leaseMs = 0L;
         var kind = ValueKind.String;
@@ -251,6 +263,9 @@ internal static class FirecloudLines
                 case "version":
                     version = ReadVersion(property.Value, lineNumber);
                     break;
+                case DatabaseName:
+                    database = ReadDatabase(property.Value, lineNumber);
+                    break;
                 case LeaseName:
                     leaseMs = ReadLease(property.Value, lineNumber);
                     break;
@@ -262,8 +277,12 @@ internal static class FirecloudLines
             }
         }
         CheckDeclaredType(declaredKind, kind, lineNumber);
+        if (key is null)
+            throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field.");
+        if (DatabaseKeys.Contains(key))
+            throw new ImportLineException(lineNumber, DatabaseKeys.Error);
         var record = new BackupRecord(
-            key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
+            DatabaseKeys.ToKey(database, key),
             value
                 ?? throw new ImportLineException(lineNumber, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
             version,
@@ -289,7 +308,7 @@ internal static class FirecloudLines
             lineNumber,
             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
                 + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, elements, "
-                + $"elementsBase64, entries, offset, count, {ExpiryName} and {LeaseName}."
+                + $"elementsBase64, entries, offset, count, {DatabaseName}, {ExpiryName} and {LeaseName}."
         );
 
     private static void CheckDeclaredType(ValueKind? declaredKind, ValueKind kind, long lineNumber)

@@ -9,6 +9,7 @@ namespace Firecloud.Client.Backup;
 internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationToken stop) : ITransferSource
 {
     private readonly long _start = input.CanSeek ? input.Position : 0;
+    private readonly HashSet<int> _databases = [];
 
     /// <summary>Gets the bytes that are prepended to each key.</summary>
     public byte[] Prefix { get; init; } = [];
@@ -18,6 +19,10 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
     /// because the comparison reports oversized keys.
     /// </summary>
     public bool IsCompared { get; init; }
+
+    /// <summary>Gets a live view of the stored form of <see cref="Prefix"/> in each database that has occurred so far.</summary>
+    public IEnumerable<byte[]> StoredPrefixes =>
+        _databases.DefaultIfEmpty().Select(database => DatabaseKeys.ToKey(database, Prefix));
 
     public double Fraction => input.CanSeek ? (double)input.Position / Math.Max(1, input.Length) : 0;
 
@@ -35,9 +40,11 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
             if (text.Span.Trim(" \t\r"u8).IsEmpty)
                 continue;
             var record = FirecloudLines.Read(text, lines.LineNumber);
+            var database = DatabaseKeys.GetNumber(record.Key);
+            _databases.Add(database);
             if (Prefix.Length > 0)
-                record = record with { Key = [.. Prefix, .. record.Key] };
-            var limitError = IsCompared ? null : limits.Validate(record.Key, Chunks.GetLimitedBytes(record));
+                record = record with { Key = DatabaseKeys.ToKey(database, [.. Prefix, .. DatabaseKeys.TrimPrefix(record.Key)]) };
+            var limitError = IsCompared ? null : limits.ValidateStored(record.Key, Chunks.GetLimitedBytes(record));
             if ((limitError ?? chunks.Validate(record)) is { } error)
                 throw new ImportLineException(lines.LineNumber, error);
             yield return new SourceRecord(record);

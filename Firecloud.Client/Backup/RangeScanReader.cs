@@ -29,7 +29,12 @@ internal sealed class RangeScanReader(FirecloudClient client)
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
     public IAsyncEnumerable<BackupRecord> ReadAsync(bool withValues, CancellationToken cancellationToken) =>
         ReadAllAsync(
-            new RangeRequest(KeyInterval.All, int.MaxValue, 0) { WithValues = withValues, IsBulk = true },
+            new RangeRequest(KeyInterval.All, int.MaxValue, 0)
+            {
+                WithValues = withValues,
+                IsBulk = true,
+                InAllDatabases = true,
+            },
             cancellationToken
         );
 

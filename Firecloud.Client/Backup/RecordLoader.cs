@@ -143,7 +143,15 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var commits = writes.Select(write => (write.Operation as RootPut)?.CommitAsync?.Invoke()).ToArray();
         var puts = writes
             .Where((_, i) => commits[i] is null)
-            .Select(write => (write.Key with { AllowsLock = PageKeys.Contains(write.Key.Bytes) }, write.Operation))
+            .Select(write =>
+                (
+                    write.Key with
+                    {
+                        AllowsLock = PageKeys.Contains(write.Key.Bytes) || DatabaseKeys.Contains(write.Key.Bytes),
+                    },
+                    write.Operation
+                )
+            )
             .ToList();
         var sent = await client.RunAsync(puts, TimeSpan.FromMilliseconds(AttemptTimeoutMs), stop).ConfigureAwait(false);
         var results = new OperationResult[writes.Count];

@@ -104,7 +104,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     // If a get fails, the key is assumed to exist, because a lease may end late but must never end early.
     private async Task<HashSet<Key>> FindExistingAsync(Key[] keys)
     {
-        var gets = keys.Select(key => client.RunAsync(key.Bytes, Operation.Get, GetTimeout, stop));
+        var gets = keys.Select(key => client.RunAsync(StoreKey.FromStored(key.Bytes), Operation.Get, GetTimeout, stop));
         var results = await Task.WhenAll(gets).ConfigureAwait(false);
         stop.ThrowIfCancellationRequested();
         return [.. keys.Where((_, i) => results[i] is not { Kind: ResultKind.Done, Value: null })];

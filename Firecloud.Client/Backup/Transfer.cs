@@ -54,7 +54,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         {
             error = (each.Record.Offset == 0 ? null : error)
                 ?? each.Error
-                ?? limits.Validate(each.Record.Key, Chunks.GetLimitedBytes(each.Record))
+                ?? limits.ValidateStored(each.Record.Key, Chunks.GetLimitedBytes(each.Record))
                 ?? target.GetDenial(each.Record.Key);
             return builder.Add(each.Record);
         }

@@ -17,7 +17,7 @@ public readonly record struct StoreKey(byte[] Bytes)
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
     /// <summary>
-    /// Gets a value indicating whether the key may be one of the reserved keys that store locks and B-tree pages. The property is
+    /// Gets a value indicating whether the key may belong to a lock, a B-tree page or a database other than 0. The property is
     /// internal, so that applications cannot access those keys.
     /// </summary>
     internal bool AllowsLock { get; init; }
@@ -25,6 +25,7 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
     internal string? ValidationError =>
         Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
+        : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && (!AllowsLock || LockNames.IsLockKey(Bytes)) ? DatabaseKeys.Error
         : !LockNames.IsLockKey(Bytes) && !PageKeys.Contains(Bytes) ? null
         : !AllowsLock ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
@@ -75,6 +76,9 @@ public readonly record struct StoreKey(byte[] Bytes)
         ReservedKeys.Contains(RequireBytes())
             ? throw new ArgumentException(ReservedKeys.Error, parameterName)
             : new Key([.. Bytes]);
+
+    /// <summary>Wraps a stored data key of any database.</summary>
+    internal static StoreKey FromStored(byte[] key) => new(key) { AllowsLock = DatabaseKeys.Contains(key) };
 
     /// <summary>Returns the key that stores the lock with the given name.</summary>
     internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { AllowsLock = true };

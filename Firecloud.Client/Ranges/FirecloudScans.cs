@@ -137,8 +137,9 @@ internal static class FirecloudScans
     }
 
     private static RangeRequest CreateRequest(StoreOperations store, KeyRange range, int limit, bool withValues) =>
-        new(range.Remaining, limit, (int)store.Timeout.TotalMilliseconds)
+        new(DatabaseKeys.ToKeys(range.Database, range.Remaining), limit, (int)store.Timeout.TotalMilliseconds)
         {
+            InAllDatabases = range.Database != 0,
             IsReverse = range.IsReverse,
             WithValues = withValues,
         };

@@ -30,6 +30,9 @@ public sealed record KeyRange
                     : throw new InvalidOperationException("A cursor belongs to one direction. Set IsReverse before After.");
     }
 
+    /// <summary>Gets the database of the names. The pages of a scan contain stored keys.</summary>
+    internal int Database { get; init; }
+
     /// <summary>Gets the full interval that the application specified. A cursor is valid only for the same interval.</summary>
     internal KeyInterval Bounds { get; }
 

@@ -31,7 +31,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         while (!await TryAsync(() => store.Connection.WaitUntilConnectedAsync(attemptTimeout, stop), stop).ConfigureAwait(false))
             await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
         var members = store.Nodes.Membership;
-        var length = LockNames.TrimPrefix(request.Prefix).Length;
+        var length = KeyNames.Get(request.Prefix).Length;
         return members.Limits is { MaxKeyBytes: var max } && length > max
             ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
             : members;

@@ -46,7 +46,7 @@ internal sealed class StallMonitor(StoreOperations store, WatchRequest watch, Ac
 
     private string Describe(TimeSpan duration, string error)
     {
-        var name = Encoding.UTF8.GetString(LockNames.TrimPrefix(watch.Prefix)).ReplaceLineEndings(" ");
+        var name = Encoding.UTF8.GetString(KeyNames.Get(watch.Prefix)).ReplaceLineEndings(" ");
         var kind =
             !watch.IsExactKey ? "prefix"
             : LockNames.IsLockKey(watch.Prefix) ? "lock"

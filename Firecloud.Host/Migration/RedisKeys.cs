@@ -15,18 +15,19 @@ internal sealed class RedisKeys : ITransferTarget
     private readonly RedisDatabase[] _databases;
     private readonly SizeLimits _limits;
     private readonly List<Task> _pending = [];
+    private readonly HashSet<int> _checkedDatabases = [0];
+    private readonly bool _skipsEmptyDatabases; // A server may have fewer databases than Firecloud.
     private long _pendingBytes;
     private long _keysRead;
 
     public RedisKeys(RedisSession session, RedisDatabase[] selected, SizeLimits limits)
     {
-        if (selected is [] && session.KeyCounts.FirstOrDefault(each => each is { Key: > 0, Value: > 0 }).Key is > 0 and var other)
-            throw new BadInputException(
-                $"Database {other} has keys. Select each database to copy, as in --database 0 --database {other}=db{other}:."
-            );
+        _skipsEmptyDatabases = selected is [];
+        if (selected is [])
+            selected = [.. DatabaseKeys.Numbers.Union(session.KeyCounts.Keys).Select(RedisDatabase.WithSameNumber)];
         _session = session;
         _limits = limits;
-        _databases = selected is [] ? [new(0, [])] : [.. selected.OrderByDescending(database => database.Prefix.Length)];
+        _databases = [.. selected.OrderByDescending(database => database.Prefix.Length)];
     }
 
     public bool IsTarget { get; init; }
@@ -40,10 +41,9 @@ internal sealed class RedisKeys : ITransferTarget
     {
         foreach (var database in _databases)
         {
-            // Check the database explicitly. StackExchange.Redis ignores the response to its implicit SELECT, and would use the
-            // wrong database if that command failed.
-            if (database.Number != 0)
-                await _session.SendAsync(database.Number, "SELECT", database.Number);
+            if (_skipsEmptyDatabases && database.Number != 0 && !_session.KeyCounts.ContainsKey(database.Number))
+                continue;
+            await CheckDatabaseAsync(database.Number);
             await foreach (var each in new RedisReader(_session, database, _limits).ReadAsync())
             {
                 _keysRead += each.Record.KeyCount;
@@ -69,6 +69,7 @@ internal sealed class RedisKeys : ITransferTarget
         while (await source.MoveNextAsync())
         {
             var record = source.Current;
+            await CheckDatabaseAsync(GetDatabase(record.Key).Number);
             if (record.ValueKind != ValueKind.String && record.Offset == 0)
                 Send("UNLINK", record.Key, []);
             if (record.ValueKind == ValueKind.Stream)
@@ -111,6 +112,13 @@ internal sealed class RedisKeys : ITransferTarget
             ValueKind.SortedSet => ("ZADD", elements.SelectMany(each => new object[] { each.Score, each.Name.ToArray() })),
             _ => (type == ValueKind.Set ? "SADD" : "RPUSH", elements.Select(each => (object)each.Name.ToArray())),
         };
+    }
+
+    // StackExchange.Redis ignores the response to its implicit SELECT, and would use the wrong database if that command failed.
+    private async Task CheckDatabaseAsync(int number)
+    {
+        if (_checkedDatabases.Add(number))
+            await _session.SendAsync(number, "SELECT", number);
     }
 
     // A key belongs to the database with the longest matching prefix, so that an export reverses the mapping of an import.

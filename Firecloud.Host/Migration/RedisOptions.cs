@@ -5,12 +5,23 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Firecloud.Host.Options;
+using Firecloud.Protocol.Model;
 using StackExchange.Redis;
 
 namespace Firecloud.Host.Migration;
 
 /// <summary>A database of a Redis server, and the prefix that its keys have in Firecloud.</summary>
-internal sealed record RedisDatabase(int Number, byte[] Prefix);
+internal sealed record RedisDatabase(int Number, byte[] Prefix)
+{
+    /// <summary>Maps a Redis database to the Firecloud database with the same number.</summary>
+    public static RedisDatabase WithSameNumber(int number) =>
+        DatabaseKeys.Exists(number)
+            ? new(number, DatabaseKeys.ToKey(number, []))
+            : throw new BadInputException(
+                $"Firecloud has databases 0 to {DatabaseKeys.Count - 1}, so database {number} needs a prefix. "
+                    + $"Select each database to copy, as in --database 0 --database {number}=db{number}:."
+            );
+}
 
 /// <summary>
 /// Defines the command-line options for connecting to a Redis server. Error messages never quote the URL, because it may contain
@@ -22,7 +33,7 @@ internal static class RedisOptions
 
     private static readonly Option<string[]> Databases = new("--database")
     {
-        Description = "A Redis database, and the prefix of its keys in Firecloud. Can be repeated. Defaults to database 0.",
+        Description = "A Redis database. With a prefix, it maps to that prefix in database 0. Can be repeated. Defaults to all.",
         HelpName = "N[=PREFIX]",
     };
 
@@ -99,11 +110,9 @@ internal static class RedisOptions
     private static RedisDatabase ParseDatabase(string text)
     {
         var parts = text.Split('=', 2);
-        return int.TryParse(parts[0], NumberStyles.None, CultureInfo.InvariantCulture, out var number)
-            ? new(number, Encoding.UTF8.GetBytes(parts.ElementAtOrDefault(1) ?? ""))
-            : throw new BadInputException(
-                $"'{text}' is not a database. Specify a number and an optional prefix, as in 1=cache:."
-            );
+        if (!int.TryParse(parts[0], NumberStyles.None, CultureInfo.InvariantCulture, out var number))
+            throw new BadInputException($"'{text}' is not a database. Specify a number and an optional prefix, as in 1=cache:.");
+        return parts is [_, var prefix] ? new(number, Encoding.UTF8.GetBytes(prefix)) : RedisDatabase.WithSameNumber(number);
     }
 
     private static SslClientAuthenticationOptions CreateTlsOptions(ParseResult parsed, string host)

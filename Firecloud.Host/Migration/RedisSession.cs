@@ -51,7 +51,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             var reason = e.InnerException is null ? "" : $" ({e.GetBaseException().Message})";
             throw CreateError($"The connection failed{reason}. Check the address, the user, the password and the TLS options.");
         }
-        foreach (var (name, value) in await CheckServerAsync())
+        await CheckServerAsync();
+        // A Firecloud server lists its databases only if the section is named.
+        foreach (var (name, value) in await ReadInfoAsync("keyspace"))
         {
             // The line has the form db0:keys=1,expires=0.
             if (name is ['d', 'b', .. var digits] && int.TryParse(digits, out var number))
@@ -64,12 +66,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     /// <summary>Verifies that the server is a standalone primary and has not restarted, and returns its INFO fields.</summary>
     public async Task<Dictionary<string, string>> CheckServerAsync()
     {
-        Dictionary<string, string> info = [];
-        foreach (var line in $"{await SendAsync(0, "INFO")}".Split("\r\n"))
-        {
-            if (line.Split(':', 2) is [var name, var value])
-                info[name] = value;
-        }
+        var info = await ReadInfoAsync();
         if (info.GetValueOrDefault("cluster_enabled") == "1")
             throw CreateError(
                 "A node of a Redis Cluster has only some of the keys. Use a standalone server that has all of them."
@@ -112,6 +109,17 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     }
 
     public void Dispose() => _connection?.Dispose();
+
+    private async Task<Dictionary<string, string>> ReadInfoAsync(params object[] sections)
+    {
+        Dictionary<string, string> info = [];
+        foreach (var line in $"{await SendAsync(0, "INFO", sections)}".Split("\r\n"))
+        {
+            if (line.Split(':', 2) is [var name, var value])
+                info[name] = value;
+        }
+        return info;
+    }
 
     private FirecloudRefusedException CreateError(string message) => new(Describe(message));
 

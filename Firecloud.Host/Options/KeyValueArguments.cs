@@ -22,15 +22,19 @@ internal static class KeyValueArguments
         Description = "Read the value from standard input as raw bytes.",
     };
 
+    public static Option<int> DatabaseOption { get; } =
+        NumberOption.Create("--database", "The Redis database", 0, DatabaseKeys.Count - 1, 0);
+
     public static Argument<string> CreateKeyArgument() => new("KEY") { Description = "The key, as UTF-8 text." };
 
     public static Argument<string?> CreateValueArgument() =>
         new("VALUE") { Description = "The value, as UTF-8 text. Omit it when using --stdin.", Arity = ArgumentArity.ZeroOrOne };
 
-    /// <summary>Adds the <c>--key-base64</c> option and its validation to a command.</summary>
+    /// <summary>Adds the <c>--key-base64</c> and <c>--database</c> options to a command.</summary>
     public static void AddKeyOptions(Command command, Argument<string> key)
     {
         command.Options.Add(KeyBase64Option);
+        command.Options.Add(DatabaseOption);
         command.Validators.Add(result =>
         {
             if (result.GetValue(KeyBase64Option) && TryDecodeBase64(result.GetValue(key) ?? "") is null)
@@ -69,9 +73,9 @@ internal static class KeyValueArguments
     {
         var text = parseResult.GetValue(key)!;
         StoreKey parsed = parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
-        return parsed.Bytes.Length > 0
-            ? parsed
-            : throw new FirecloudRefusedException(RefusalReason.InvalidRequest, SizeLimits.EmptyKeyError);
+        return parsed.ValidationError is { } error
+            ? throw new FirecloudRefusedException(RefusalReason.InvalidRequest, error)
+            : StoreKey.FromStored(DatabaseKeys.ToKey(parseResult.GetValue(DatabaseOption), parsed.Bytes));
     }
 
     /// <summary>

@@ -72,7 +72,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         await node.Client.PutAsync("k:4", "old");
         await node.Client.PutAsync("old", "old");
 
-        var emptySource = await RunAsync(3, "import", $"{source[0]}/2", "--delete-extra");
+        var emptySource = await RunAsync(3, "import", source[0], "--database", "2=", "--delete-extra");
         Assert.Contains("would delete all keys", $"{emptySource[^1]["message"]}", StringComparison.Ordinal);
 
         var report = await RunAsync(3, ["import", .. source]);
@@ -148,6 +148,25 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         }
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task Databases_keep_their_numbers_and_the_command_line_reads_them()
+    {
+        await using var server = await RealRedis.StartAsync("--enable-debug-command", "yes", "--databases", "4");
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await redis.PipelineAsync(["SET", "a", "zero"], ["SELECT", "3"], ["SET", "a", "three"], ["RPUSH", "list", "element"]);
+        var digest = await redis.ExecuteAsync("DEBUG", "DIGEST");
+        var url = $"redis://127.0.0.1:{server.Port}";
+        _address = cluster.GetEndpoint(0);
+
+        await RunAsync(0, "import", url);
+        Assert.Equal(["a", "list"], (await RunAsync(0, "scan", "--database", "3")).Select(row => $"{row["key"]}"));
+        Assert.Matches("\"element\"", $"{(await RunAsync(0, "get", "list", "--database", "3"))[0]}");
+        await redis.ExecuteAsync("FLUSHALL");
+        await RunAsync(0, "export", url);
+        Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
+    }
+
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
     public async Task Import_moves_a_million_keys_although_it_is_killed_once()
     {
@@ -188,6 +207,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         using var session = new RedisSession(options);
         await session.ConnectAsync();
         Assert.Equal(4e12, Assert.Single(await ReadExpirationsAsync(1)), tolerance: 60_000);
+        session.KeyCounts[DatabaseKeys.Count] = 1;
         Assert.Throws<Host.Options.BadInputException>(() => new RedisKeys(session, [], Limits));
 
         await redis.ExecuteAsync("REPLICAOF", "127.0.0.1", "1");

@@ -20,6 +20,7 @@ public sealed class RandomCollectionTests
         ["s"] = ["s1", "s2", "s3"],
         ["z"] = ["z1", "z2", "z3"],
         ["any"] = ["s1", "s2", "z1", "z2", "z3"],
+        ["db"] = ["0", "1", "15"],
         ["h"] = ["h1", "h2"],
         ["q"] = ["q1", "q2", "q3"],
         ["key"] = ["s1", "z1", "h1", "q1", "b1", "copy", "copy"],
@@ -107,6 +108,44 @@ public sealed class RandomCollectionTests
     public Task Firecloud_responds_like_Redis_to_many_random_commands(int protocol, int size) =>
         CompareAsync(protocol, size, 2500);
 
+    [ConditionalFact(Needs.Redis), Trait("Category", "Extended")]
+    public async Task Firecloud_responds_like_Redis_to_random_commands_in_several_databases()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
+        await using var server = await RealRedis.StartAsync();
+        await using var firecloud = await RespClient.ConnectAsync("127.0.0.1", cluster.RespPort(0));
+        await using var redis = await RespClient.ConnectAsync("127.0.0.1", server.Port);
+        using var timeout = new CancellationTokenSource(TimeSpan.FromMinutes(3));
+        var random = new Random(1);
+        string[] moves = ["SELECT db", "SELECT db", "MOVE key db", "MOVE key n", "COPY key copy DB db", "COPY z z DB db REPLACE"];
+        for (var i = 1; i <= 160; i++)
+        {
+            string[] templates = [.. random.GetItems(Templates, CommandsPerPipeline), .. random.GetItems(moves, 4)];
+            random.Shuffle(templates);
+            await CheckAsync((Mode)(i % 4), templates);
+            await CheckAsync(
+                Mode.Pipeline,
+                "KEYS *",
+                i % 70 == 0 ? "FLUSHALL"
+                    : i % 25 == 0 ? "FLUSHDB"
+                    : "DBSIZE"
+            );
+        }
+
+        string Choose(string word) => Choices.TryGetValue(word, out var choices) ? choices[random.Next(choices.Length)] : word;
+
+        async Task CheckAsync(Mode mode, params string[] templates)
+        {
+            var commands = Array.ConvertAll(templates, text =>
+                text.Split(' ').Select(Choose).Where(word => word.Length > 0).ToArray()
+            );
+            var expected = await RunAsync(redis, mode, commands, timeout.Token);
+            var actual = await RunAsync(firecloud, mode, commands, timeout.Token);
+            foreach (var (command, left, right) in commands.Zip(expected, actual))
+                Assert.True(left == right, $"{mode}: {string.Join(' ', command)}\nRedis:     {left}\nFirecloud: {right}");
+        }
+    }
+
     // The size parameter is the number of extra elements that are added when a collection is refilled. If it is 0, only the lists
     // grow large enough to be stored as B-trees.
     private static async Task CompareAsync(int protocol, int size, int rounds)
@@ -185,7 +224,7 @@ public sealed class RandomCollectionTests
             .Items.Select(item => Describe(item, ""))
             .Chunk(command == "HGETALL" ? 2 : 1)
             .Select(pair => string.Join('=', pair));
-        if (command is "SMEMBERS" or "SUNION" or "SINTER" or "SDIFF" or "HGETALL" or "HKEYS" or "HVALS")
+        if (command is "SMEMBERS" or "SUNION" or "SINTER" or "SDIFF" or "HGETALL" or "HKEYS" or "HVALS" or "KEYS")
             items = items.Order(StringComparer.Ordinal);
         return response.Items.Count == 0 ? $"{response.Kind}{response}" : $"{response.Kind}[{string.Join(' ', items)}]";
     }

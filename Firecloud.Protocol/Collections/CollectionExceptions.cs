@@ -41,5 +41,5 @@ internal sealed class CollectionRefusedException(OperationResult result) : Excep
         new(key, $"found a corrupt collection. {detail.TrimEnd('.')}", CorruptionRemedy) { AbsentPage = absentPage };
 
     private static string Quote(Key key) =>
-        string.Concat(key.ToString().Take(MaxQuotedKeyLength).Select(c => char.IsControl(c) ? '?' : c));
+        string.Concat(DatabaseKeys.ToName(key).ToString().Take(MaxQuotedKeyLength).Select(c => char.IsControl(c) ? '?' : c));
 }

@@ -20,7 +20,7 @@ internal sealed record ClientRights(bool IsReadOnly, IReadOnlyList<byte[]> Prefi
     {
         for (var i = 0; i < Prefixes.Count; i++)
         {
-            if (LockNames.TrimPrefix(key).StartsWith(Prefixes[i]))
+            if (KeyNames.Get(key).StartsWith(Prefixes[i]))
                 return true;
         }
         return Prefixes.Count == 0;

@@ -40,6 +40,9 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets a value indicating whether the replicas pace the read as bulk work, which suits an export.</summary>
     public bool IsBulk { get; init; }
 
+    /// <summary>Gets a value indicating whether a client reads the stored keys of all databases, not only database 0.</summary>
+    public bool InAllDatabases { get; init; }
+
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
 }
@@ -59,6 +62,16 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
     public RangeStatistics? Statistics { get; init; }
 
     public static RangeResponse Refused(in OperationResult refusal) => new([], null) { Refusal = refusal };
+
+    /// <summary>Converts the stored keys of a read in key order within one database to their names.</summary>
+    public RangeResponse ToNames(int database) =>
+        database == 0
+            ? this
+            : this with
+            {
+                Entries = [.. Entries.Select(entry => entry with { Key = DatabaseKeys.ToName(entry.Key) })],
+                Remaining = Remaining is null ? null : DatabaseKeys.ToNames(Remaining),
+            };
 }
 
 /// <summary>Describes the cells that have served a range read. Together, these cells store every shard.</summary>

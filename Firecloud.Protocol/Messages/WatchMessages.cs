@@ -68,6 +68,9 @@ internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, Wa
     /// Gets a value indicating whether only the key that equals the prefix is watched. If true, longer keys are not reported.
     /// </summary>
     public bool IsExactKey { get; init; }
+
+    /// <summary>Gets a value indicating whether the prefix selects names in every database, not only in database 0.</summary>
+    public bool InAllDatabases { get; init; }
 }
 
 /// <summary>Contains the changes to the watched keys since the previous request.</summary>

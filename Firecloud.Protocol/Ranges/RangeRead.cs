@@ -39,6 +39,7 @@ internal sealed class RangeRead(
     private KeyInterval? _remaining = GetFirstPart(request.Interval, request, scope, shards) is null ? null : request.Interval;
     private RangeStatistics? _statistics;
     private int _rounds;
+    private int _emptyRounds;
     private int _maxPageRecords = RangePageServer.MaxEntries;
     private int _requestedRecords;
     private long _bytes;
@@ -104,7 +105,7 @@ internal sealed class RangeRead(
     {
         // Request only as many records as the response still needs. Request more in each later round, because tombstones have
         // then kept the earlier rounds from reaching the limit.
-        var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
+        var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds - _emptyRounds, 4));
         var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         var interval = GetFirstPart(_remaining, request, scope, shards)!;
@@ -131,7 +132,11 @@ internal sealed class RangeRead(
             keys.RemoveAll(found => !scope.Contains(found.Key));
         Configuration = round.Configuration;
         _statistics = request.WithStatistics ? round.GetStatistics() : null;
-        _requestedRecords += round.Request.MaxRecords;
+        // The parts of the scope between the hidden intervals are usually empty, and must not enlarge or displace later pages.
+        if (!request.InLeafOrder && keys.Count == 0 && last is null)
+            _emptyRounds++;
+        else
+            _requestedRecords += round.Request.MaxRecords;
         var needed = request.Limit - _entries.Count;
         _merged = new RangeEntry?[Math.Min(keys.Count, needed)];
         var gets = new List<(int, Key)>();

@@ -281,7 +281,10 @@ internal sealed class RangeReader(
         var length =
             request.ReadsReservedKeys || request.InLeafOrder
                 ? 0
-                : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
+                : Math.Max(
+                    DatabaseKeys.TrimPrefix(request.Interval.Start).Length,
+                    DatabaseKeys.TrimPrefix(request.Interval.End).Length
+                );
         var error =
             request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
             : request.InLeafOrder && (request.IsReverse || request.WithStatistics || !request.MissingShards.IsEmpty)

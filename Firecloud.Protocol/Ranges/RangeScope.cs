@@ -9,8 +9,11 @@ namespace Firecloud.Protocol.Ranges;
 /// </summary>
 internal sealed class RangeScope
 {
-    /// <summary>The scope of a client that may read every key.</summary>
-    public static readonly RangeScope Unrestricted = new([]);
+    /// <summary>The scope of a client that may read every key of every database.</summary>
+    public static readonly RangeScope Unrestricted = FromIntervals(Exclude([KeyInterval.All], ReservedKeys.Interval));
+
+    /// <summary>The scope of a client that may read every key of database 0.</summary>
+    public static readonly RangeScope DefaultDatabase = new([]);
 
     /// <summary>
     /// The scope that covers the reserved keys for locks and transaction commit slots. Reading it requires admin rights, because
@@ -22,7 +25,8 @@ internal sealed class RangeScope
     private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.
 
     /// <param name="prefixes">The prefixes that the client may read. An empty list allows all keys.</param>
-    public RangeScope(IReadOnlyList<byte[]> prefixes)
+    /// <param name="database">The database to which the prefixes apply.</param>
+    public RangeScope(IReadOnlyList<byte[]> prefixes, int database = 0)
     {
         _prefixes = prefixes;
         var allowed = new List<KeyInterval>();
@@ -32,13 +36,10 @@ internal sealed class RangeScope
             if (allowed.Count == 0 || !allowed[^1].Contains(prefix))
                 allowed.Add(KeyInterval.ForPrefix(prefix));
         }
-        var reserved = ReservedKeys.Interval;
         _intervals =
-        [
-            .. allowed
-                .SelectMany(i => new[] { i.After(reserved, isReverse: true), i.After(reserved, isReverse: false) })
-                .OfType<KeyInterval>(),
-        ];
+            database == 0
+                ? [.. Exclude(Exclude(allowed, ReservedKeys.Interval), DatabaseKeys.Interval)]
+                : [.. allowed.Select(names => DatabaseKeys.ToKeys(database, names))];
     }
 
     private RangeScope(IReadOnlyList<byte[]> prefixes, KeyInterval[] intervals)
@@ -49,6 +50,15 @@ internal sealed class RangeScope
 
     /// <summary>Creates a scope from disjoint intervals in ascending order, which may contain reserved keys.</summary>
     public static RangeScope FromIntervals(IEnumerable<KeyInterval> intervals) => new([], [.. intervals]);
+
+    /// <summary>Creates the scope of the given prefixes in every database. An empty list allows all keys.</summary>
+    public static RangeScope ForAllDatabases(IReadOnlyList<byte[]> prefixes)
+    {
+        if (prefixes.Count == 0)
+            return Unrestricted;
+        var intervals = DatabaseKeys.Numbers.SelectMany(database => new RangeScope(prefixes, database)._intervals);
+        return FromIntervals(intervals.OrderBy(interval => interval.Start, HashValue.ByName));
+    }
 
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));
@@ -75,4 +85,9 @@ internal sealed class RangeScope
         }
         return null;
     }
+
+    private static IEnumerable<KeyInterval> Exclude(IEnumerable<KeyInterval> intervals, KeyInterval hidden) =>
+        intervals
+            .SelectMany(i => new[] { i.After(hidden, isReverse: true), i.After(hidden, isReverse: false) })
+            .OfType<KeyInterval>();
 }

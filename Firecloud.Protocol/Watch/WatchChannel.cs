@@ -31,6 +31,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     /// </summary>
     public bool IsExactKey { get; init; }
 
+    /// <inheritdoc cref="WatchRequest.InAllDatabases"/>
+    public bool InAllDatabases { get; init; }
+
     /// <summary>Gets the prefixes to which the channel is restricted. See <see cref="WatchRequest.Filter"/>.</summary>
     public byte[][] Filter { get; init; } = [];
 
@@ -80,12 +83,17 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long NextResponseMs { get; set; }
 
     /// <summary>Returns true if changes of the key are published on this channel.</summary>
-    public bool Covers(Key key) =>
-        key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key) && PassesFilter(key);
+    public bool Covers(Key key)
+    {
+        var name = InAllDatabases ? DatabaseKeys.TrimPrefix(key.Span) : key.Span;
+        var isSelected = IsExactKey ? name.SequenceEqual(prefix) : name.StartsWith(prefix) && !DatabaseKeys.Contains(name);
+        return isSelected && CanPublish(key) && PassesFilter(name);
+    }
 
     /// <summary>Returns true if a request selects the same keys as this channel.</summary>
     public bool Matches(WatchRequest request) =>
         IsExactKey == request.IsExactKey
+        && InAllDatabases == request.InAllDatabases
         && prefix.AsSpan().SequenceEqual(request.Prefix)
         && Filter.SequenceEqual(request.Filter, BytesComparer.Instance);
 
@@ -173,11 +181,11 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         };
     }
 
-    private bool PassesFilter(Key key)
+    private bool PassesFilter(ReadOnlySpan<byte> name)
     {
         foreach (var allowed in Filter)
         {
-            if (key.Span.StartsWith(allowed))
+            if (name.StartsWith(allowed))
                 return true;
         }
         return Filter.Length == 0;

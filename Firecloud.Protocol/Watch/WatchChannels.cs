@@ -25,11 +25,14 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
+    private readonly Dictionary<byte[], WatchChannel> _byPrefixInAllDatabases = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
-    private readonly List<WatchChannel> _filtered = []; // Filtered channels, which are not in _byPrefix or _byKey.
+    private readonly List<WatchChannel> _filtered = []; // Filtered channels, which are in none of the tables.
     private readonly FairQuota _channelQuota = new(limits.MaxChannels);
     private readonly FairQuota _requestQuota = new(limits.MaxPendingRequests);
-    private int[] _prefixLengths = []; // The distinct lengths of the watched prefixes.
+
+    // The distinct lengths of the watched prefixes in each table.
+    private (Dictionary<byte[], WatchChannel>.AlternateLookup<ReadOnlySpan<byte>> Table, int Length)[] _prefixLengths = [];
 
     public IReadOnlyList<WatchChannel> All => _all;
 
@@ -39,7 +42,9 @@ internal sealed class WatchChannels(WatchLimits limits)
     private long BytesPerChannel => limits.MaxBufferedBytes / _all.Count;
 
     public WatchChannel? Find(WatchRequest request) =>
-        request.Filter.Length == 0 ? GetTable(request.IsExactKey).GetValueOrDefault(request.Prefix) : FindFiltered(request);
+        request.Filter.Length == 0
+            ? GetTable(request.IsExactKey, request.InAllDatabases).GetValueOrDefault(request.Prefix)
+            : FindFiltered(request);
 
     /// <summary>
     /// Checks a watch request against the limits. Returns true if the request is admitted, in which case it holds quota until
@@ -49,9 +54,9 @@ internal sealed class WatchChannels(WatchLimits limits)
     {
         var longest = request.Prefix;
         foreach (var prefix in request.Filter)
-            longest = LockNames.TrimPrefix(prefix).Length > LockNames.TrimPrefix(longest).Length ? prefix : longest;
+            longest = KeyNames.Get(prefix).Length > KeyNames.Get(longest).Length ? prefix : longest;
         var reason =
-            LockNames.TrimPrefix(longest).Length > limits.MaxPrefixBytes
+            KeyNames.Get(longest).Length > limits.MaxPrefixBytes
                 ? $"The prefix has {longest.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."
                 : _requestQuota.GetRejectionReason(watcher.From, "watches");
         if (Find(request) is null)
@@ -85,7 +90,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         if (channel.Filter.Length > 0)
             _filtered.Add(channel);
         else
-            GetTable(channel.IsExactKey).Add(channel.Prefix, channel);
+            GetTable(channel.IsExactKey, channel.InAllDatabases).Add(channel.Prefix, channel);
         _all.Add(channel);
         _channelQuota.Acquire(channel.OpenedBy);
         foreach (var existing in _all)
@@ -99,10 +104,10 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     public bool IsWatched(Key key)
     {
-        var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _prefixLengths)
+        var name = DatabaseKeys.TrimPrefix(key.Span);
+        foreach (var (table, length) in _prefixLengths)
         {
-            if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
+            if (length <= name.Length && table.TryGetValue(name[..length], out var channel) && channel.Covers(key))
                 return true;
         }
         foreach (var channel in _filtered)
@@ -117,10 +122,10 @@ internal sealed class WatchChannels(WatchLimits limits)
     public void Publish(in WatchedState state)
     {
         var key = state.Key;
-        var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _prefixLengths)
+        var name = DatabaseKeys.TrimPrefix(key.Span);
+        foreach (var (table, length) in _prefixLengths)
         {
-            if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
+            if (length <= name.Length && table.TryGetValue(name[..length], out var channel) && channel.Covers(key))
                 channel.Publish(state, BytesPerChannel);
         }
         foreach (var channel in _filtered)
@@ -147,7 +152,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         {
             RejectAll(channel, "This node could not respond to the watch request in time. Use another node.");
             if (!_filtered.Remove(channel))
-                GetTable(channel.IsExactKey).Remove(channel.Prefix);
+                GetTable(channel.IsExactKey, channel.InAllDatabases).Remove(channel.Prefix);
             _channelQuota.Release(channel.OpenedBy);
         }
         if (_all.RemoveAll(predicate) > 0)
@@ -156,7 +161,15 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     private WatchChannel? FindFiltered(WatchRequest request) => _filtered.Find(channel => channel.Matches(request));
 
-    private Dictionary<byte[], WatchChannel> GetTable(bool isExactKey) => isExactKey ? _byKey : _byPrefix;
+    private Dictionary<byte[], WatchChannel> GetTable(bool isExactKey, bool inAllDatabases) =>
+        isExactKey ? _byKey
+        : inAllDatabases ? _byPrefixInAllDatabases
+        : _byPrefix;
 
-    private void UpdatePrefixLengths() => _prefixLengths = [.. _byPrefix.Keys.Select(p => p.Length).Distinct()];
+    private void UpdatePrefixLengths() =>
+        _prefixLengths = [
+            .. from table in new[] { _byPrefix, _byPrefixInAllDatabases }
+            from length in table.Keys.Select(p => p.Length).Distinct()
+            select (table.GetAlternateLookup<ReadOnlySpan<byte>>(), length),
+        ];
 }

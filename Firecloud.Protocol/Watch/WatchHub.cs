@@ -163,6 +163,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             channel = new WatchChannel(request.Prefix, NewChannelId())
             {
                 IsExactKey = request.IsExactKey,
+                InAllDatabases = request.InAllDatabases,
                 Filter = request.Filter,
                 OpenedBy = from,
             };

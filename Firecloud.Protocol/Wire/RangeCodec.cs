@@ -16,7 +16,8 @@ internal static class RangeCodec
     private const byte HasMissingShards = 16;
     private const byte InLeafOrder = 32;
     private const byte IsBulk = 64;
-    private const byte HasLeadHash = 128;
+    private const byte HasLeadHash = 128; // Only in a range page request.
+    private const byte InAllDatabases = 128; // Only in a range request.
 
     // The bits of a range page request's flags that hold the number of following pages.
     private const byte FollowingPages = 6;
@@ -56,7 +57,8 @@ internal static class RangeCodec
             | (request.ReadsReservedKeys ? ReadsReservedKeys : 0)
             | (request.MissingShards.IsEmpty ? 0 : HasMissingShards)
             | (request.InLeafOrder ? InLeafOrder : 0)
-            | (request.IsBulk ? IsBulk : 0);
+            | (request.IsBulk ? IsBulk : 0)
+            | (request.InAllDatabases ? InAllDatabases : 0);
         writer.WriteByte((byte)flags);
         if (request.MissingShards.Bits is { } bits)
             writer.WriteBytes(bits);
@@ -66,12 +68,13 @@ internal static class RangeCodec
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
         var flags = reader.ReadFlags(
-            IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards | InLeafOrder | IsBulk
+            IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards | InLeafOrder | IsBulk | InAllDatabases
         );
         return request with
         {
             IsReverse = (flags & IsReverse) != 0,
             InLeafOrder = (flags & InLeafOrder) != 0,
+            InAllDatabases = (flags & InAllDatabases) != 0,
             IsBulk = (flags & IsBulk) != 0,
             WithValues = (flags & WithValues) != 0,
             WithStatistics = (flags & WithStatistics) != 0,

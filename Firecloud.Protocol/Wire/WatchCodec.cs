@@ -10,6 +10,7 @@ internal static class WatchCodec
     private const byte IsCaughtUp = 1;
     private const byte IsExactKey = 2; // A flag of the watch request.
     private const byte HasFilter = 4; // A flag of the watch request.
+    private const byte InAllDatabases = 8; // A flag of the watch request.
     private const byte HasToken = 1;
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
@@ -76,7 +77,10 @@ internal static class WatchCodec
         writer.WriteBytes(request.Prefix);
         writer.WriteFixed64(request.Channel);
         writer.WriteVarint((ulong)request.After);
-        var flags = (request.Token is null ? 0 : HasToken) | (request.IsExactKey ? IsExactKey : 0);
+        var flags =
+            (request.Token is null ? 0 : HasToken)
+            | (request.IsExactKey ? IsExactKey : 0)
+            | (request.InAllDatabases ? InAllDatabases : 0);
         writer.WriteByte((byte)(flags | (request.Filter.Length == 0 ? 0 : HasFilter)));
         if (request.Token is not null)
             Write(writer, request.Token);
@@ -91,10 +95,15 @@ internal static class WatchCodec
         var prefix = reader.ReadBytes();
         var channel = reader.ReadFixed64();
         var after = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter);
+        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter | InAllDatabases);
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var filter = (flags & HasFilter) != 0 ? ReadFilter(ref reader) : [];
-        return new WatchRequest(prefix, channel, after, token) { IsExactKey = (flags & IsExactKey) != 0, Filter = filter };
+        return new WatchRequest(prefix, channel, after, token)
+        {
+            IsExactKey = (flags & IsExactKey) != 0,
+            InAllDatabases = (flags & (InAllDatabases | IsExactKey)) == InAllDatabases,
+            Filter = filter,
+        };
     }
 
     public static void Write(ByteWriter writer, WatchResponse response)

@@ -56,9 +56,9 @@ internal sealed record RangeQuery
     public string? FormatCursor(KeyInterval? remaining) => RangeCursor.Format(Interval, IsReverse, remaining);
 
     /// <summary>Returns why a user with write access may not delete the keys with a prefix, or null if the user may.</summary>
-    public static string? GetDeletionDenial(Principal user, byte[] prefix, RespSettings settings) =>
+    public static string? GetDeletionDenial(Principal user, byte[] prefix, RespSettings settings, int database = 0) =>
         !user.CanSeeAnyKeyWithPrefix(prefix) ? $"User {user.Name} has no permission to access keys with this prefix."
-        : prefix.Length > 0 ? null
+        : prefix.Length > 0 || database > 0 ? null
         : user.Level < AccessLevel.Admin
             ? $"An empty prefix deletes all keys, which requires admin rights, but user {user.Name} does not have them. "
                 + "Specify a prefix."

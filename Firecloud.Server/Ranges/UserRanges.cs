@@ -8,6 +8,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 
 namespace Firecloud.Server.Ranges;
 
@@ -48,8 +49,29 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <summary>Gets the shards whose keys are skipped. They must be all the shards of some cells.</summary>
     public ShardSet OmittedShards { get; init; }
 
+    /// <summary>Gets the database whose names the methods accept and return, or null for the stored keys of all databases.</summary>
+    public int? Database { get; init; } = 0;
+
+    /// <summary>Gets a value indicating whether all keys lie under a few prefixes, so that key order finds them fastest.</summary>
+    public bool HasPrefixes => user.Prefixes.Count > 0 || Database > 0;
+
+    private RangeScope Scope =>
+        field ??= Database switch
+        {
+            null => RangeScope.ForAllDatabases(user.Prefixes),
+            0 => user.Scope,
+            { } database => new RangeScope(user.Prefixes, database),
+        };
+
     private bool OmitsAllShards =>
         !OmittedShards.IsEmpty && Enumerable.Range(0, node.Configuration.Shards).All(OmittedShards.Contains);
+
+    /// <summary>Returns the same operations for another <see cref="Database"/>.</summary>
+    public UserRanges WithDatabase(int? database) =>
+        new(node, user, cancellationToken, Flow) { OmittedShards = OmittedShards, Database = database };
+
+    /// <summary>Returns the stored key for a name.</summary>
+    public Key ToKey(byte[] name) => new(DatabaseKeys.ToKey(Database ?? 0, name));
 
     /// <summary>Reads a range as a sequence of at least one page. A page can be empty although keys remain.</summary>
     /// <remarks>The limit also bounds the number of pages, so the sequence can end before the limit is reached.</remarks>
@@ -89,7 +111,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="first">The first hash bucket to read.</param>
     /// <param name="end">The exclusive upper bound of the buckets to read.</param>
     /// <param name="count">The read ends with the bucket in which it reaches this number of keys.</param>
-    /// <returns>The keys, and the first bucket that was not read.</returns>
+    /// <returns>The stored keys, and the first bucket that was not read.</returns>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
     {
@@ -109,7 +131,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
                 return EndBefore(leaf);
             var limit = entries.Count < count ? count - entries.Count + ExtraLeafKeys : int.MaxValue;
             var request = new RangeRequest(remaining, limit, node.Settings.RequestTimeoutMs) { InLeafOrder = true };
-            var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow);
+            var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow, Scope);
             if (canEndEarly && page.Refusal is not null)
                 return EndBefore(leaf);
             entries.AddRange(ThrowIfRefused(page).Entries);
@@ -136,7 +158,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return (count, remaining);
     }
 
-    /// <summary>Returns the number of keys of all users, and the number of those that expire.</summary>
+    /// <summary>Returns the number of keys of all users and databases, and the number of those that expire.</summary>
     /// <param name="timeoutMs">The maximum time to wait for a quorum of each cell, in milliseconds.</param>
     /// <param name="waitsForReplicas">
     /// True to repeat the read for a short time until the replicas agree. Under continuous writes, they may never agree.
@@ -207,25 +229,27 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         }
     }
 
-    private Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
+    private async Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
     {
         cancellationToken.ThrowIfCancellationRequested();
         if (OmitsAllShards)
-            return Task.FromResult(new RangeResponse([], null));
-        var request = new RangeRequest(interval, (int)Math.Min(limit, int.MaxValue), node.Settings.RequestTimeoutMs)
+            return new RangeResponse([], null);
+        var keys = DatabaseKeys.ToKeys(Database ?? 0, interval);
+        var request = new RangeRequest(keys, (int)Math.Min(limit, int.MaxValue), node.Settings.RequestTimeoutMs)
         {
             IsReverse = isReverse,
             WithValues = withValues,
             MissingShards = OmittedShards,
         };
-        return node.ReadRangeAsync(request, user, cancellationToken, Flow);
+        var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow, Scope);
+        return page.ToNames(Database ?? 0);
     }
 
     private Task<OperationResult[]> DeleteKeysAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> writes)
     {
         cancellationToken.ThrowIfCancellationRequested();
         var deletes = writes
-            .Select(w => new PendingCall(new Key(w.Key.Bytes), w.Operation, node.Settings.RequestTimeoutMs) { Flow = Flow })
+            .Select(w => new PendingCall(ToKey(w.Key.Bytes), w.Operation, node.Settings.RequestTimeoutMs) { Flow = Flow })
             .ToArray();
         node.Submit(deletes);
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);

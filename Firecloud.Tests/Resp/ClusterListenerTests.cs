@@ -65,6 +65,10 @@ public sealed class ClusterListenerTests
         var moved = Array.FindAll(keys, key => new Key(key).Shard(256) is >= 128 and < 192);
         await AssertListsAsync(first, [.. keys.Except(moved)]);
         await AssertListsAsync(second, moved);
+        Assert.Equal(
+            ["-ERR SELECT is not allowed in cluster mode", "+OK"],
+            await first.PipelineAsync(["SELECT", "1"], ["SELECT", "0"])
+        );
         Assert.Equal("+OK", await first.ExecuteAsync("FLUSHDB"));
         await AssertListsAsync(standalone, moved);
 

@@ -46,7 +46,6 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("ZADD @ 0x10 m")]
     [InlineData("ZCOUNT @ 0 (0x10")]
     [InlineData("ZUNION 1 @ WEIGHTS -0x1")]
-    [InlineData("COPY @ @2 DB 15")]
     [InlineData("SETRANGE @ 2000000 x")]
     [InlineData("SETBIT @ 4000000000 1")]
     [InlineData("MEMORY STATS")]

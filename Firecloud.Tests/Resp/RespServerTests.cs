@@ -240,13 +240,9 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         Assert.Matches("^-NOPERM .*allow-flushall = on", await client.ExecuteAsync("FIRECLOUD.DELPREFIX", ""));
-        foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
-        {
-            Assert.Equal(
-                $"-ERR {name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL.",
-                await client.ExecuteAsync(name)
-            );
-        }
+        Assert.Matches("^-ERR FLUSHALL is disabled.*allow-flushall = on", await client.ExecuteAsync("FLUSHALL"));
+        Assert.Matches("^-ERR FLUSHDB is disabled.*Give the cache its own database", await client.ExecuteAsync("FLUSHDB"));
+        Assert.Equal(["+OK", "+OK", "+OK"], await client.PipelineAsync(["SELECT", "1"], ["FLUSHDB"], ["SELECT", "0"]));
         Assert.Equal("\"v\"", await client.ExecuteAsync("GET", "k"));
     }
 

@@ -158,7 +158,6 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.pcall('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
     [InlineData("redis.pcall('SET', '', 'x')", "empty")]
     [InlineData("redis.pcall('INCRBYFLOAT', KEYS[1], '1e30')", "-1e28 to 1e28")]
-    [InlineData("redis.pcall('SELECT', 1)", "only database 0")]
     [InlineData("local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)", Instructions)]
     [InlineData("local s, t = string.rep('x', 1e6), {} for i = 1, 1000 do t[i] = s end cmsgpack.pack(t)", Memory)]
     [InlineData("cmsgpack.unpack(string.rep('\\145', 1e6))", Memory)]

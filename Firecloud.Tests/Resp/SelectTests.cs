@@ -7,8 +7,8 @@ namespace Firecloud.Tests.Resp;
 public sealed class SelectTests(ScriptServerFixture fixture)
 {
     [Theory]
-    [InlineData("1")]
-    [InlineData("99")]
+    [InlineData("-1")]
+    [InlineData("16")]
     public async Task Connection_refuses_all_key_commands_after_a_failed_SELECT(string database)
     {
         const string Commands = "GET k;SET k b;MSET k b l b;EVAL return 0;SCAN 0;KEYS *;DBSIZE;FLUSHDB;WATCH k;FIRECLOUD.RANGE";
@@ -29,20 +29,31 @@ public sealed class SelectTests(ScriptServerFixture fixture)
     public async Task RESET_selects_database_0()
     {
         await using var client = await fixture.ConnectAsync();
-        var responses = await client.PipelineAsync(["SELECT", "1"], ["RESET"], ["AUTH", "boss", Password], ["GET", NewKey()]);
+        var key = NewKey();
+        var responses = await client.PipelineAsync(
+            ["SELECT", "1"],
+            ["SET", key, "a"],
+            ["SELECT", "16"],
+            ["RESET"],
+            ["AUTH", "boss", Password],
+            ["GET", key]
+        );
         Assert.Equal("nil", responses[^1]);
     }
 
     [Fact]
-    public async Task SELECT_aborts_a_transaction_or_a_script_and_does_not_affect_the_connection()
+    public async Task Rights_apply_to_the_names_in_every_database()
     {
-        await using var client = await fixture.ConnectAsync();
-        var key = NewKey();
-        Assert.Matches("^-EXECABORT", (await client.PipelineAsync(["MULTI"], ["SELECT", "1"], ["SET", key, "b"], ["EXEC"]))[^1]);
-        Assert.Matches(
-            "Nothing was written",
-            await client.EvalAsync("redis.pcall('SELECT', 1) redis.call('INCR', KEYS[1])", key)
-        );
-        Assert.Equal("nil", await client.ExecuteAsync("GET", key));
+        await using var boss = await fixture.ConnectAsync();
+        await using var app = await fixture.ConnectAsync("app");
+        await using var reader = await fixture.ConnectAsync("reader");
+        await boss.PipelineAsync(["SELECT", "9"], ["SET", "other", "v"]);
+
+        Assert.Matches("^-NOPERM .*Give the cache its own database", await app.ExecuteAsync("FLUSHDB"));
+        Assert.Matches("^-NOPERM", (await reader.PipelineAsync(["SELECT", "9"], ["FLUSHDB"]))[^1]);
+        Assert.Matches("^-NOPERM", (await app.PipelineAsync(["SELECT", "9"], ["GET", "other"]))[^1]);
+        await app.PipelineAsync(["WATCH", "app:a"], ["MULTI"], ["SET", "app:a", "v"], ["EXEC"]);
+        Assert.Equal(["[\"app:a\"]", ":1", "+OK"], await app.PipelineAsync(["KEYS", "*"], ["DBSIZE"], ["FLUSHDB"]));
+        Assert.Equal("[\"other\"]", await boss.ExecuteAsync("KEYS", "*"));
     }
 }

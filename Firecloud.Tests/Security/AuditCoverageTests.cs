@@ -46,6 +46,8 @@ public sealed partial class AuditCoverageTests
             ("MULTI;DEL d;DISCARD;SET e 1", ["ran SET e"]),
             ("PUBLISH c secret;MULTI;PUBLISH d secret;EXEC", ["ran PUBLISH c", "ran PUBLISH d"]),
             ("PUBLISH __redis__:x secret;PUBLISH", ["was refused PUBLISH __redis__:x", "was refused PUBLISH"]),
+            ("SELECT 1;SET a 1;MOVE a 2;FLUSHDB", ["ran SET@1 a", "ran MOVE@1,2 a", "ran FLUSHDB@1"]),
+            ("EVAL redis.call('SELECT',3)redis.call('INCR','a') 0", ["ran EVAL@3 a"]),
         ];
         foreach (var (commands, expected) in cases)
         {

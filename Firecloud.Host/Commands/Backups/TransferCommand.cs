@@ -106,7 +106,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             : new EtcdSource(input, prefix, stop);
         try
         {
-            return await TransferAsync(file, SelectKeys([prefix]), input.CanSeek);
+            return await TransferAsync(file, SelectKeys((file as LinesSource)?.StoredPrefixes ?? [prefix]), input.CanSeek);
         }
         catch (ImportLineException e)
         {
@@ -117,7 +117,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}{hint}", _json, code);
         }
 
-        ClusterKeys SelectKeys(byte[][] prefixes) =>
+        ClusterKeys SelectKeys(IEnumerable<byte[]> prefixes) =>
             new(client, cluster, stop)
             {
                 Prefixes = prefixes,

@@ -63,7 +63,7 @@ internal static class LockAdminCommands
             var page = await client.Ranges.ReadAsync(request, stop);
             if (page.Refusal is { } refusal)
                 throw ResultConverter.GetException(refusal, stop)!;
-            foreach (var entry in page.Entries)
+            foreach (var entry in page.Entries.Where(each => !DatabaseKeys.Contains(LockNames.TrimPrefix(each.Key.Span))))
                 Printer.PrintRow(
                     json,
                     null,

@@ -45,7 +45,9 @@ internal static class ScanCommand
             new Command("scan", "List keys in byte order, one per line. Special characters are printed as backslash escapes.")
         );
         command.Arguments.Add(Prefix);
-        foreach (var option in new Option[] { From, To, Reverse, Limit, Cursor, Count, Values, json })
+        foreach (
+            var option in new Option[] { From, To, Reverse, Limit, Cursor, Count, Values, KeyValueArguments.DatabaseOption, json }
+        )
             command.Options.Add(option);
         command.Validators.Add(result =>
         {
@@ -73,7 +75,7 @@ internal static class ScanCommand
         var count = 0L;
         var remaining = range.Remaining;
         var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, parseResult.GetValue(Limit), withValues);
-        await foreach (var page in pages.WithCancellation(stop))
+        await foreach (var page in pages.Select(each => each.ToNames(range.Database)).WithCancellation(stop))
         {
             count += page.Entries.Count;
             remaining = page.Remaining;
@@ -93,6 +95,11 @@ internal static class ScanCommand
             ({ } start, null) => KeyRange.From(start),
             (var start, { } end) => KeyRange.Between(start ?? "", end),
         };
-        return range with { IsReverse = parseResult.GetValue(Reverse), After = parseResult.GetValue(Cursor) };
+        return range with
+        {
+            Database = parseResult.GetValue(KeyValueArguments.DatabaseOption),
+            IsReverse = parseResult.GetValue(Reverse),
+            After = parseResult.GetValue(Cursor),
+        };
     }
 }

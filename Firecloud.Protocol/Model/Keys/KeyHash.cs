@@ -23,7 +23,7 @@ internal static class KeyHash
             return HashSlots.Compute(key);
         if (BinaryPrimitives.TryReadUInt32BigEndian(GetExplicitSlot(key), out var hashSlot))
             return (int)(hashSlot % HashSlots.Count); // Clients choose the names of commit slots.
-        return HashSlots.Compute(DatabaseKeys.TrimPrefix(LockNames.TrimPrefix(PageKeys.GetCollectionKey(key))));
+        return HashSlots.Compute(KeyNames.Get(PageKeys.GetCollectionKey(key)));
     }
 
     private static ReadOnlySpan<byte> GetExplicitSlot(ReadOnlySpan<byte> key) =>

@@ -30,14 +30,22 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// Validates a request like <see cref="Validate"/>, but also accepts the key of a lock, in which case the key size limit
     /// applies to the lock's name. The caller must already have rejected any reserved key that a user supplied.
     /// </summary>
-    internal string? ValidateKeyOrLock(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false)
+    internal string? ValidateKeyOrLock(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false) =>
+        LockNames.IsLockKey(key)
+            ? ValidateLock(LockNames.TrimPrefix(key), valueLength)
+            : Validate(key, valueLength, allowReservedKeys);
+
+    /// <summary>Validates a request like <see cref="Validate"/>, but for a stored key of any database.</summary>
+    internal string? ValidateStored(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false) =>
+        Validate(DatabaseKeys.TrimPrefix(key), valueLength, allowReservedKeys);
+
+    /// <summary>Checks the name of a lock and the length of its value.</summary>
+    internal string? ValidateLock(ReadOnlySpan<byte> name, int valueLength)
     {
-        if (!LockNames.IsLockKey(key))
-            return Validate(key, valueLength, allowReservedKeys);
-        var nameLength = LockNames.TrimPrefix(key).Length;
+        var nameLength = name.Length;
         if (nameLength == 0)
             return LockNames.EmptyNameError;
-        if (DatabaseKeys.Contains(LockNames.TrimPrefix(key)))
+        if (DatabaseKeys.Contains(name))
             return DatabaseKeys.Error;
         if (nameLength > MaxKeyBytes)
             return $"The lock name has {nameLength} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter name.";
@@ -45,13 +53,14 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     }
 
     /// <summary>
-    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys that transactions and backups use.
+    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys of databases, transactions and backups.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
-        : !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
+        : LockNames.IsLockKey(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)
+        : !TransactionKeys.Contains(key) ? ValidateStored(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
         || operation.Kind is OperationKind.Pull or OperationKind.Commit
         || (TransactionKeys.IsBackupList(key) && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })
@@ -87,6 +96,6 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
 
     private string? ValidatePage(Key page, Operation operation) =>
         operation is { IsBlind: true } or { IsRestore: true } or { Kind: OperationKind.Get or OperationKind.Pull }
-            ? Validate(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidateCommit(operation.Value?.Length ?? 0)
+            ? ValidateStored(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidateCommit(operation.Value?.Length ?? 0)
             : ReservedKeys.Error;
 }

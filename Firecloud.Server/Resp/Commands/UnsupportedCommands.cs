@@ -51,7 +51,7 @@ internal static class UnsupportedCommands
                 "GEORADIUSBYMEMBER_RO",
             ]
         ),
-        ("Multi-database operations", "Firecloud has a single database. Use key prefixes and RENAME.", ["MOVE", "SWAPDB"]),
+        ("Database swaps", "Use MOVE for each key, or let the clients select the other database.", ["SWAPDB"]),
         (
             "Replication and persistence",
             "Firecloud manages replication itself and persists every write on a quorum before it responds. To create a backup, run 'firecloud backup'.",

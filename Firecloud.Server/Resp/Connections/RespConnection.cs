@@ -403,7 +403,7 @@ internal sealed class RespConnection : IClientContext
                         call.Plan();
                     Batch.Add(call);
                 }
-                if (spec.UsesVersions || Batch.IsFull)
+                if (spec.UsesVersions || Batch.IsFull || call.Command is ExecCommand { ChangesDatabase: true })
                     await CompleteBatchAsync();
             }
             else

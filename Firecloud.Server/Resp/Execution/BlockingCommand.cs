@@ -24,7 +24,8 @@ internal abstract class BlockingCommand(CommandCall call)
 
     private IClientContext Client => call.Client;
 
-    public static TimeSpan ToTimeout(double ms) => ms is > 0 and <= MaxTimeoutMs ? TimeSpan.FromMilliseconds(ms) : Timeout.InfiniteTimeSpan;
+    public static TimeSpan ToTimeout(double ms) =>
+        ms is > 0 and <= MaxTimeoutMs ? TimeSpan.FromMilliseconds(ms) : Timeout.InfiniteTimeSpan;
 
     /// <summary>Waits until the command has a response.</summary>
     /// <param name="sources">The keys for which the command waits.</param>
@@ -35,7 +36,7 @@ internal abstract class BlockingCommand(CommandCall call)
     {
         if (Plan(call.Spec) is { FirstRequest: null } invalid)
             return invalid.Response;
-        var waiter = new Waiter(call, [.. sources.Select(key => new Key(key)).Distinct()]) { Group = group };
+        var waiter = new Waiter(call, [.. sources.Select(call.ToKey).Distinct()]) { Group = group };
         Client.ChargeRetainedBytes((long)BytesPerKey * waiter.Keys.Length);
         var queues = call.Server.GetWaitQueues(call.Session);
         if (await TryFirstAsync(queues, waiter) is { } response)

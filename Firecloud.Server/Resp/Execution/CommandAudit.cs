@@ -36,13 +36,19 @@ internal static class CommandAudit
             return;
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
-        call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, GetArguments(call), outcome);
+        call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, GetName(call), GetArguments(call), outcome);
     }
 
     /// <summary>Returns true if an error reports missing rights. Such errors are audited at every audit level.</summary>
     public static bool IsDenial(string? error) =>
         error is not null
         && (error.StartsWith("NOPERM", StringComparison.Ordinal) || error.StartsWith("NOAUTH", StringComparison.Ordinal));
+
+    /// <summary>Returns the name of a command, followed by its databases unless it uses only database 0.</summary>
+    public static string GetName(CommandCall call) =>
+        call.IsAdmin || call is { Database: 0, WrittenDatabases: null or [0] }
+            ? call.Spec.Name
+            : $"{call.Spec.Name}@{string.Join(',', call.WrittenDatabases ?? [call.Database])}";
 
     /// <summary>Returns the arguments that identify what a command accesses. They include no values or passwords.</summary>
     public static byte[][] GetArguments(CommandCall call) =>

@@ -30,6 +30,15 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets or sets the response, which is valid after the command's operations have completed.</summary>
     public ResponseWriter Response { get; set; } = static _ => { };
 
+    /// <summary>Gets or sets the database of the command. Planning a SELECT changes it to that of the next command.</summary>
+    public int Database { get; set; } = Client.Session.Database;
+
+    /// <summary>Gets or sets the databases that the command writes, or null if it uses only <see cref="Database"/>.</summary>
+    public int[]? WrittenDatabases { get; set; }
+
+    /// <summary>True if the command runs as part of an EXEC.</summary>
+    public bool IsInExec { get; set; }
+
     /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
     public RespRequest? FirstRequest { get; private set; }
 
@@ -113,6 +122,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
     public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
 
+    /// <summary>Returns the stored key for a valid name in the command's database.</summary>
+    public Key ToKey(byte[] name) => new(DatabaseKeys.ToKey(Database, name));
+
     /// <summary>Returns the memory size of the arguments, in bytes.</summary>
     public long GetSize() => Arguments.Sum(static argument => (long)argument.Length + RespParser.ArgumentOverheadBytes);
 
@@ -140,9 +152,10 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
 
     /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
     /// <remarks>Redis Cluster clients send the standard range commands to every primary, and combine the results.</remarks>
-    public UserRanges CreateRanges(CancellationToken stop) =>
-        new(Server.Node, Session.User!, stop, Account.Flow)
+    public UserRanges CreateRanges(CancellationToken stop, bool outlastsClient = false) =>
+        new(Server.Node, Session.User!, stop, outlastsClient ? new(Account.Flow.Principal) : Account.Flow)
         {
+            Database = Database,
             OmittedShards = Topology is { } topology && Spec.Group != "firecloud" ? topology.OtherShards : default,
         };
 
@@ -197,11 +210,16 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Adds an operation to the command. A key or value that violates a size limit fails the whole command.</summary>
     /// <param name="key">The key to operate on.</param>
     /// <param name="operation">The operation to perform on the key.</param>
-    public RespRequest Submit(byte[] key, Operation operation)
+    /// <param name="database">The database of the key, or null for that of the command.</param>
+    public RespRequest Submit(byte[] key, Operation operation, int? database = null)
     {
         // Skip the value size check for a collection edit, because the limit applies to each element instead.
         var valueBytes = CollectionEdit.GetEditedType(operation) is null ? operation.Value?.Length ?? 0 : 0;
-        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, valueBytes));
+        return SubmitOrRefuse(
+            DatabaseKeys.ToKey(database ?? Database, key),
+            operation,
+            Server.Node.Settings.Limits.Validate(key, valueBytes)
+        );
     }
 
     /// <summary>Adds a write that depends on the results of the command's earlier operations.</summary>
@@ -210,16 +228,22 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// Returns the operation, or null to leave the key unchanged. The operation may depend on whether the key exists, but must
     /// replace or delete its whole value unless the command also reads the key.
     /// </param>
-    public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation) =>
-        SubmitOrRefuse(key, Operation.Delete(), Server.Node.Settings.Limits.Validate(key, 0), createOperation);
+    /// <param name="database">The database of the key, or null for that of the command.</param>
+    public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation, int? database = null) =>
+        SubmitOrRefuse(
+            DatabaseKeys.ToKey(database ?? Database, key),
+            Operation.Delete(),
+            Server.Node.Settings.Limits.Validate(key, 0),
+            createOperation
+        );
 
     /// <summary>Adds an operation on a lock to the command, as <see cref="Submit"/> does for a data key.</summary>
     /// <param name="name">The name of the lock.</param>
     /// <param name="operation">The operation to perform on the key that stores the lock.</param>
     public RespRequest SubmitToLock(byte[] name, Operation operation)
     {
-        var key = LockNames.ToKey(name);
-        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateKeyOrLock(key, operation.Value?.Length ?? 0));
+        var key = LockNames.ToKey(DatabaseKeys.ToKey(Database, name));
+        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateLock(name, operation.Value?.Length ?? 0));
     }
 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
@@ -74,22 +75,26 @@ internal static class CommandRules
     /// <summary>Returns true if a command remains available during an outage, because logins and diagnoses need it.</summary>
     public static bool IsAvailableInOutage(CommandSpec spec) =>
         (spec.Flags & (CommandFlags.NoAuth | CommandFlags.Admin)) != 0
-        || spec.Name is "INFO" or "CLIENT" or "COMMAND" or "CONFIG" or "SENTINEL" or "FIRECLOUD.STATUS" or "FIRECLOUD.NODES";
+        || spec.Name
+            is "INFO"
+                or "SELECT"
+                or "CLIENT"
+                or "COMMAND"
+                or "CONFIG"
+                or "SENTINEL"
+                or "FIRECLOUD.STATUS"
+                or "FIRECLOUD.NODES";
 
-    // Refuses key access after a failed SELECT, because some clients ignore that error and would unknowingly use database 0.
-    private static string? GetDatabaseError(CommandCall call)
-    {
-        var spec = call.Spec;
-        var session = call.Session;
-        if (session.Database != 0 && UsesKeys(spec))
-            return $"ERR {spec.Name} was refused, because this connection selected database {session.Database}, but Firecloud"
-                + " has only database 0. Send SELECT 0 first.";
-        var isQueuedSelect = session.Transaction is not null && spec.Name == "SELECT";
-        if (!isQueuedSelect || !call.TryGetInteger(1, out var database) || database == 0)
-            return null;
-        var error = RespErrors.NoSuchDatabase(database);
-        return RespErrors.IsRaisedByRedis(error) ? null : error;
-    }
+    // Refuses key access after a failed SELECT, because some clients ignore that error and would use the wrong database.
+    private static string? GetDatabaseError(CommandCall call) =>
+        call.Session.RefusedDatabase is { } database && !call.IsInScript && UsesKeys(call.Spec)
+            ? $"ERR {call.Spec.Name} was refused, because this connection selected database {database}, which does not exist. "
+                + (
+                    call.Session.IsCluster
+                        ? "Send SELECT 0 first."
+                        : $"Select a database from 0 to {DatabaseKeys.Count - 1} first."
+                )
+            : null;
 
     private static bool UsesKeys(CommandSpec spec) =>
         !spec.Keys.IsEmpty

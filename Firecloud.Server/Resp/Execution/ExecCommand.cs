@@ -33,6 +33,9 @@ internal sealed class ExecCommand : StoreCommand
             Declare(new KeyUse(key, MayWrite: false, NeedsValue: false), 0);
     }
 
+    /// <summary>True if a queued SELECT changes the database, so that later commands depend on the outcome.</summary>
+    public bool ChangesDatabase => _commands is [.., var last] && last.Call.Database != Call.Database;
+
     /// <inheritdoc/>
     public override IEnumerable<PendingMessage> Messages => _commands.SelectMany(command => command.Messages);
 
@@ -75,6 +78,14 @@ internal sealed class ExecCommand : StoreCommand
     /// <inheritdoc/>
     public override IEnumerable<Key> GetOwnWrites(bool isNoLoop) =>
         isNoLoop ? _commands.SelectMany(command => command.GetOwnWrites(isNoLoop: true)) : [];
+
+    /// <inheritdoc/>
+    public override void SetResponse(in OperationResult result)
+    {
+        base.SetResponse(result);
+        if (ChangesDatabase && result is { Kind: ResultKind.Unknown } or { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+            Call.Session.Database = _commands[^1].Call.Database;
+    }
 
     /// <inheritdoc/>
     public override void ReleaseResults() => _commands.ForEach(command => command.ReleaseResults());

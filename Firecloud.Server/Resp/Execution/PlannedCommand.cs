@@ -40,7 +40,7 @@ internal sealed class PlannedCommand : StoreCommand
     /// <summary>
     /// Gets a value indicating whether the command is part of an EXEC, which any Firecloud-specific error aborts.
     /// </summary>
-    public bool IsInExec { get; init; }
+    public bool IsInExec => Call.IsInExec;
 
     /// <inheritdoc/>
     public override ResponseWriter Response => _response;

@@ -78,12 +78,16 @@ internal sealed class QueuedCommands(IClientContext client)
     {
         client.Batch.ChargeQueuedBytes(_bytes);
         List<StoreCommand> commands = [];
+        var database = client.Session.Database;
         foreach (var call in _calls)
         {
             // Measure the processor time even of small commands, because this loop bypasses the usual per-command throttling.
             using var step = await call.Account.BeginStepAsync(call.GetStepCost(valueBytes: long.MaxValue));
+            call.IsInExec = true;
+            call.Database = database;
             call.Plan();
-            commands.Add(call.Command ?? new PlannedCommand(call) { IsInExec = true });
+            database = call.Database;
+            commands.Add(call.Command ?? new PlannedCommand(call));
         }
         return commands;
     }

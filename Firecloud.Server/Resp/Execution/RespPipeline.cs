@@ -58,7 +58,7 @@ internal sealed class RespPipeline : Pipeline
     public static OperationResult CreateSizeRefusal(ServerContext server, string verb, long bytes, Key? key = null) =>
         OperationResult.Refused(
             RefusalCode.BadRequest,
-            (key is { } only ? $"The command on the key '{RespErrors.Excerpt(only.Bytes)}'" : "The command")
+            (key is { } only ? $"The command on the key '{RespErrors.Excerpt(DatabaseKeys.ToName(only.Bytes))}'" : "The command")
                 + $" would {verb} at least {bytes} bytes of values, but the limit per client is "
                 + $"{server.Settings.MaxOutputBytes} (firecloud.advanced.resp.max-output). "
                 + "Nothing was written. Use fewer keys or elements at a time."

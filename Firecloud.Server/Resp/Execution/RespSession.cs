@@ -46,8 +46,11 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
 
-    /// <summary>The database of the latest SELECT. If it is not 0, that SELECT was refused and no key is accessible.</summary>
-    public long Database { get; set; }
+    /// <summary>The database of the next command.</summary>
+    public int Database { get; set; }
+
+    /// <summary>The database of the latest SELECT if it was refused. No key is accessible then.</summary>
+    public long? RefusedDatabase { get; set; }
 
     /// <summary>The connection name that the client set with CLIENT SETNAME.</summary>
     public string Name { get; set; } = "";
@@ -107,11 +110,11 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>
     /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
     /// </summary>
-    public string FormatClientInfo(ClientNotifications pushes) =>
+    public string FormatClientInfo(ClientNotifications pushes, int database) =>
         string.Create(
             CultureInfo.InvariantCulture,
             $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
-                + $"flags={FormatFlags(pushes)} db=0 "
+                + $"flags={FormatFlags(pushes)} db={database} "
                 + $"sub={pushes.SubscriptionCount - pushes.PatternCount - pushes.ShardChannelCount} "
                 + $"psub={pushes.PatternCount} ssub={pushes.ShardChannelCount} "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"

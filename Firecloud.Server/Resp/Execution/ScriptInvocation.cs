@@ -45,8 +45,8 @@ internal sealed class ScriptInvocation : StoreCommand
         foreach (var key in KeyArguments)
         {
             // Skip invalid keys, because any command that uses one is refused anyway.
-            if (call.Server.Node.Settings.Limits.Validate(key, 0) is null && _declaredKeys.Add(new Key(key)))
-                Declare(new KeyUse(new Key(key), MayWrite, NeedsValue: true), 0);
+            if (call.Server.Node.Settings.Limits.Validate(key, 0) is null && _declaredKeys.Add(call.ToKey(key)))
+                Declare(new KeyUse(call.ToKey(key), MayWrite, NeedsValue: true), 0);
         }
         foreach (var argument in Arguments)
             Bytes += argument.Length;
@@ -95,6 +95,7 @@ internal sealed class ScriptInvocation : StoreCommand
             await run.ExecuteAsync();
             _lastRun = (run.Response, run.Messages, run.ReplacedKeys);
             Call.WrittenKeys = run.WrittenKeys;
+            Call.WrittenDatabases = run.WrittenDatabases;
             Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
             // Abort if the connection has closed, because the audit entry written on close may lack this run's written keys.
             Interlocked.MemoryBarrier();
@@ -117,7 +118,11 @@ internal sealed class ScriptInvocation : StoreCommand
     public void AuditIfDenied(CommandCall command, bool isSpeculative)
     {
         if (Call.Server.Audit.Kind != AuditKind.Off && CommandAudit.IsDenial(CommandRules.GetRejectionReason(command)))
-            (_denials ??= new Denials(Call)).Add(command.Spec.Name, CommandAudit.GetArguments(command), isSpeculative);
+            (_denials ??= new Denials(Call)).Add(
+                CommandAudit.GetName(command),
+                CommandAudit.GetArguments(command),
+                isSpeculative
+            );
     }
 
     /// <summary>Writes the permission denials that the script's last run deferred to the audit log.</summary>

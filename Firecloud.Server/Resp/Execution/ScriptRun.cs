@@ -23,13 +23,19 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
+    private int _database = invocation.Call.Database;
+    private bool _writesOtherDatabase;
     private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A suspended command to resume.
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
     public byte[] Response { get; private set; } = [];
 
     /// <summary>Gets the keys that the script's write commands have used, and the channels to which it has published.</summary>
-    public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
+    public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => DatabaseKeys.ToName(key.Bytes)), .. _channels];
+
+    /// <summary>Gets the databases of the written keys, or null if all are in the database of the caller.</summary>
+    public int[]? WrittenDatabases =>
+        _writesOtherDatabase ? [.. _writtenBytesByKey.Keys.Select(key => DatabaseKeys.GetNumber(key.Span)).Distinct()] : null;
 
     /// <summary>
     /// Gets the keys whose whole value was replaced or deleted. They are collected only for CLIENT TRACKING NOLOOP.
@@ -155,6 +161,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         var call = new CommandCall(Client, Client.Server.FindCommand(arguments[0]) ?? CommandSpec.Unknown, arguments)
         {
             IsInScript = true,
+            Database = _database,
         };
         var rejection = ScriptRules.GetRejectionReason(call, invocation.IsReadOnly);
         if (rejection is not null)
@@ -165,6 +172,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             call.Plan();
         else
             call.Response = Responses.Fail(rejection);
+        _database = call.Database;
         return new PlannedCommand(call);
     }
 
@@ -208,6 +216,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         var bytes = key.Length + (workspace.Run(key, Operation.Get).Value?.Length ?? 0);
         _retainedBytes = _retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key);
         _writtenBytesByKey[key] = bytes;
+        _writesOtherDatabase |= DatabaseKeys.GetNumber(key.Span) != invocation.Call.Database;
         if (_retainedBytes > Settings.MaxMemoryBytes)
             throw LuaInterpreter.CreateMemoryError(Settings);
     }

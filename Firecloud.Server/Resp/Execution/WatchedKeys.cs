@@ -56,7 +56,7 @@ internal sealed class WatchedKeys(IClientContext client)
 
     /// <summary>Returns true if the user has the right to read every watched key.</summary>
     public bool MayBeReadBy(Principal? user) =>
-        Keys.All(key => AccessPolicy.Authorize(user, AccessLevel.Read, key.Bytes) == AccessDecision.Allowed);
+        Keys.All(key => AccessPolicy.Authorize(user, AccessLevel.Read, DatabaseKeys.ToName(key.Bytes)) == AccessDecision.Allowed);
 
     /// <summary>Releases the memory that is charged for the keys.</summary>
     public void Release() => client.Account.SetUsage(ref _bytes, 0);

@@ -1,4 +1,6 @@
+using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
@@ -17,6 +19,17 @@ internal static class ChannelNames
 
     // Shard channels are a separate namespace. The nodes keep them under a reserved prefix, which no client can use directly.
     private static ReadOnlySpan<byte> ShardPrefix => "__redis__:shard:"u8;
+
+    /// <summary>Gets the counterpart of <see cref="KeySpace"/> for each database.</summary>
+    public static byte[][] KeySpaces { get; } =
+    [.. DatabaseKeys.Numbers.Select(n => Encoding.ASCII.GetBytes($"__keyspace@{n}__:"))];
+
+    /// <summary>Gets the counterpart of <see cref="KeyEvent"/> for each database.</summary>
+    public static byte[][] KeyEventPrefixes { get; } =
+    [.. DatabaseKeys.Numbers.Select(n => Encoding.ASCII.GetBytes($"__keyevent@{n}__:"))];
+
+    /// <summary>Returns the database of a channel that reports the changes of one key, or -1 for any other channel.</summary>
+    public static int FindKeySpace(byte[] name) => Array.FindIndex(KeySpaces, prefix => name.AsSpan().StartsWith(prefix));
 
     /// <summary>Returns the name under which the nodes know a client's channel or shard channel.</summary>
     public static byte[] ToInternal(byte[] name, bool isSharded) => isSharded ? [.. ShardPrefix, .. name] : name;

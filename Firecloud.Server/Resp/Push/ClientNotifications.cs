@@ -45,9 +45,6 @@ internal sealed class ClientNotifications(
     private const int EntryOverheadBytes = 100; // The estimated overhead of a subscription or queued message, in bytes.
     private const int MaxIdleCapacity = 64; // The number of message slots that an empty queue may keep.
 
-    private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(ChannelNames.KeySpace);
-    private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(ChannelNames.KeyEvent);
-
     private readonly Lock _lock = new();
     private readonly ClientSubscriptions _subscriptions = new(hub);
 
@@ -61,6 +58,7 @@ internal sealed class ClientNotifications(
     private Queue<(ResponseWriter Write, long Bytes)> _pendingMessages = [];
     private volatile ClientTracking? _tracking;
     private volatile string? _watchedPrefix;
+    private volatile int _watchedDatabase;
     private long _subscriptionBytes;
     private long _pendingBytes;
     private long _accountedBytes; // The number of bytes last reported to the connection's memory account.
@@ -120,10 +118,13 @@ internal sealed class ClientNotifications(
     }
 
     /// <summary>Sets the key prefix of the client's FIRECLOUD.WATCH. Null stops the watch.</summary>
-    public void Watch(string? prefix)
+    public void Watch(string? prefix, int database = 0)
     {
         lock (_lock)
+        {
+            _watchedDatabase = database;
             _watchedPrefix = prefix;
+        }
     }
 
     /// <summary>
@@ -220,13 +221,13 @@ internal sealed class ClientNotifications(
     }
 
     /// <inheritdoc/>
-    public bool NeedsValue(string prefix, byte[] key) => _watchedPrefix == prefix && CanSee(key);
+    public bool NeedsValue(string prefix, byte[] key) => IsWatched(prefix, key) && CanSee(DatabaseKeys.ToName(key));
 
     /// <inheritdoc/>
     public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
     {
         var isGap = watchEvent.Kind == WatchEventKind.Gap;
-        if (client.IsAborted || !(isGap || CanSee(watchEvent.Key.Bytes)))
+        if (client.IsAborted || !(isGap || CanSee(DatabaseKeys.ToName(watchEvent.Key.Bytes))))
             return;
         if (_tracking?.OnWatchEvent(prefix, watchEvent) == true)
             Wake();
@@ -322,6 +323,9 @@ internal sealed class ClientNotifications(
     private static long GetSubscriptionBytes(byte[] channel, string prefix) =>
         channel.Length + (prefix.Length * sizeof(char)) + EntryOverheadBytes;
 
+    private bool IsWatched(string prefix, byte[] key) =>
+        _watchedPrefix == prefix && DatabaseKeys.GetNumber(key) == _watchedDatabase;
+
     private bool CanSee(byte[] key) => client.User?.CanSeeKey(key) == true;
 
     private Dictionary<byte[], string> GetSubscriptionMap(bool isPattern) => isPattern ? _patterns : _channels;
@@ -349,7 +353,7 @@ internal sealed class ClientNotifications(
     private void OnChange(string prefix, byte[] key, in WatchEvent watchEvent)
     {
         // Skip events whose value was omitted. They predate this client's watch, because that watch always requests values.
-        if (_watchedPrefix == prefix && !watchEvent.IsValueOmitted)
+        if (IsWatched(prefix, key) && !watchEvent.IsValueOmitted)
             Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.StoredBytes.Length ?? 0));
         if (_channels.Count + _patterns.Count == 0)
             return;
@@ -372,8 +376,16 @@ internal sealed class ClientNotifications(
             );
     }
 
-    private static (byte[] Channel, byte[] Message)[] GetPublications(byte[] key, byte[] eventName) =>
-        [([.. KeySpace, .. key], eventName), ([.. KeyEvent, .. eventName], key)];
+    private static (byte[] Channel, byte[] Message)[] GetPublications(byte[] key, byte[] eventName)
+    {
+        var database = DatabaseKeys.GetNumber(key);
+        var name = DatabaseKeys.ToName(key);
+        return
+        [
+            ([.. ChannelNames.KeySpaces[database], .. name], eventName),
+            ([.. ChannelNames.KeyEventPrefixes[database], .. eventName], name),
+        ];
+    }
 
     // Matches one pattern per step. The matching runs outside the lock, so that it never blocks the connection.
     private IEnumerator<bool> MatchPatterns(string prefix, byte[] key, byte[] eventName)
@@ -402,7 +414,7 @@ internal sealed class ClientNotifications(
     {
         lock (_lock)
         {
-            if (_patterns.ContainsKey(pattern) && CanSee(key))
+            if (_patterns.ContainsKey(pattern) && CanSee(DatabaseKeys.ToName(key)))
                 Enqueue(CreatePubSubMessage(pattern, channel, message), pattern.Length + channel.Length + message.Length);
             UpdateMemoryUsage();
         }
@@ -454,7 +466,7 @@ internal sealed class ClientNotifications(
             writer.Bulk(Encoding.ASCII.GetBytes(watchEvent.Kind.ToString().ToLowerInvariant()).AsSpan());
             if (watchEvent.Key.Bytes is null)
                 return;
-            writer.Bulk(watchEvent.Key.Bytes.AsSpan());
+            writer.Bulk(DatabaseKeys.TrimPrefix(watchEvent.Key.Bytes));
             if (watchEvent.Entry is { } entry)
                 CollectionResponses.WriteValue(writer, entry.StoredBytes.Span, entry.ValueKind);
             else

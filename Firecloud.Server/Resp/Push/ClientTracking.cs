@@ -1,6 +1,8 @@
 // Key changes are queued on arrival, and the connection decides between command batches which of them become invalidations. By
 // then, the responses to all earlier reads have been written, so a key can safely leave the tracked set, and the versions of the
 // connection's own writes are known.
+//
+// As in Redis, names are tracked regardless of their database, because an invalidation cannot identify one.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
@@ -139,9 +141,10 @@ internal sealed class ClientTracking(ClientAccount account)
     {
         lock (_lock)
         {
-            if (isAlreadyRead && !_readKeys.Contains(key.Bytes))
+            var name = DatabaseKeys.ToName(key.Bytes);
+            if (isAlreadyRead && !_readKeys.Contains(name))
                 AddChange(new KeyChange(key, RecordVersion.None, Exists: true));
-            OnRead([key.Bytes]);
+            OnRead([name]);
         }
     }
 
@@ -156,7 +159,9 @@ internal sealed class ClientTracking(ClientAccount account)
             foreach (var (key, version) in changes)
             {
                 var change = new KeyChange(key, version, Exists: !version.IsNone);
-                if (change.Exists ? _ownChanges.Add(change) : IsNoLoop && _ownDeletes.Add(key))
+                // ForgetOwnDeletes receives names, so it could not end the suppression for a key of another database.
+                var maySuppressDelete = IsNoLoop && !DatabaseKeys.Contains(key.Span);
+                if (change.Exists ? _ownChanges.Add(change) : maySuppressDelete && _ownDeletes.Add(key))
                     Retain(change);
             }
         }
@@ -232,7 +237,7 @@ internal sealed class ClientTracking(ClientAccount account)
                 return false;
             if (watchEvent.Kind == WatchEventKind.Gap)
                 InvalidateAll();
-            else if (Mode == TrackingMode.Broadcast || _readKeys.Contains(watchEvent.Key.Bytes))
+            else if (Mode == TrackingMode.Broadcast || _readKeys.Contains(DatabaseKeys.ToName(watchEvent.Key.Bytes)))
                 AddChange(new(new Key(watchEvent.Key.Bytes), watchEvent.Version, watchEvent.Kind == WatchEventKind.Set));
             return _mustInvalidateAll || _changes.Count > 0;
         }
@@ -288,11 +293,12 @@ internal sealed class ClientTracking(ClientAccount account)
                 Charge(-change.SizeInBytes);
                 if (_ownChanges.Contains(change) || (_ownDeletes.Remove(change.Key) && !change.Exists))
                     continue;
-                if (_readKeys.Remove(change.Key.Bytes))
-                    Charge(-change.SizeInBytes);
+                var name = DatabaseKeys.ToName(change.Key.Bytes);
+                if (_readKeys.Remove(name))
+                    Charge(-name.Length - EntryOverheadBytes);
                 else if (Mode != TrackingMode.Broadcast)
                     continue;
-                keys.Add(change.Key.Bytes);
+                keys.Add(name);
             }
             if (_readKeys.Capacity > Math.Max(ClientOverhead.SmallCapacity, 4 * _readKeys.Count))
                 _readKeys.TrimExcess();

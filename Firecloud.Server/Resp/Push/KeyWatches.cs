@@ -1,3 +1,4 @@
+using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Watches;
@@ -38,7 +39,8 @@ internal interface IKeySubscriber
 }
 
 /// <summary>
-/// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch.
+/// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch,
+/// which covers the names with that prefix in every database. Events contain stored keys.
 /// </summary>
 /// <param name="store">
 /// The operations that run the watches. They use the local node, and fall back to other nodes while it is unavailable.
@@ -78,10 +80,13 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>
-    /// Returns a special prefix that matches only the given key. Unlike a prefix watch, a watch on one key needs only the cell
+    /// Returns a special prefix that matches only a stored key. Unlike a prefix watch, a watch on one key needs only the cell
     /// (replica group) that stores the key.
     /// </summary>
-    public static string ForKey(string key) => StoreKey.FromString(key).ValidationError is null ? ExactKeyMarker + key : key;
+    public static string ForKey(string key) =>
+        StoreKey.FromByteArray(DatabaseKeys.ToName(Encoding.UTF8.GetBytes(key))).ValidationError is null
+            ? ExactKeyMarker + key
+            : key;
 
     /// <summary>
     /// Subscribes to additional key prefixes and waits until their watches are established. Afterwards, the caller must call
@@ -210,8 +215,13 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
                 try
                 {
                     var events = _prefix is [ExactKeyMarker, .. var key]
-                        ? FirecloudWatches.WatchKeyAsync(store, key, options, stop)
-                        : FirecloudWatches.WatchPrefixAsync(store, _prefix, options, stop);
+                        ? FirecloudWatches.WatchKeyAsync(store, StoreKey.FromStored(Encoding.UTF8.GetBytes(key)), options, stop)
+                        : FirecloudWatches.RunAsync(
+                            store,
+                            new(Encoding.UTF8.GetBytes(_prefix), 0, 0, null) { InAllDatabases = true },
+                            options,
+                            stop
+                        );
                     await foreach (var watchEvent in events)
                     {
                         // The watch has recovered from a failure. Notify the subscribers again that they may have missed changes,

@@ -55,7 +55,6 @@ internal static class RespErrors
         + "written since. Read the key before you retry the write.";
 
     private const int MaxExcerptLength = 128;
-    private const int RedisDatabases = 16;
 
     /// <summary>
     /// Gets the error prefixes that have a Firecloud-specific meaning, with their descriptions for the generated command
@@ -106,13 +105,6 @@ internal static class RespErrors
     /// </summary>
     /// <param name="error">The error of a command, without the leading "-". It must not be the response of a script.</param>
     public static bool IsRaisedByRedis(string error) => RedisErrorTexts.Contains(error);
-
-    /// <summary>Returns the error for a database other than 0.</summary>
-    public static string NoSuchDatabase(long database) =>
-        database is > 0 and < RedisDatabases
-            ? $"ERR Database {database} does not exist, because Firecloud has only database 0. Separate the data with "
-                + "key prefixes."
-            : DatabaseOutOfRange;
 
     /// <summary>Returns the error of a node that cannot serve. Libraries treat its prefix as a connection failure.</summary>
     public static string Unavailable(string reason) => $"LOADING {reason} The command was not applied. Use another node.";

@@ -100,6 +100,21 @@ public sealed class TransactionCostTests
     }
 
     [Fact]
+    public async Task SELECT_in_a_pipeline_adds_no_round_or_sync()
+    {
+        await using var server = await InProcessCluster.StartWithRespAsync("", 1);
+        GetCoordinator(server.Node(0)) = new VirtualCoordinator(this, GetCoordinator(server.Node(0)));
+        await using var client = await server.ConnectAsync();
+        string[][] request = [.. "SELECT 0;INCR k;SELECT 1;INCR k;SELECT 2;INCR k".Split(';').Select(text => text.Split(' '))];
+        await client.PipelineAsync(request);
+        _cluster.RunUntil(_cluster.NowMs + 1000);
+        var startMs = _cluster.NowMs;
+
+        Assert.Equal(["+OK", ":2", "+OK", ":2", "+OK", ":2"], await client.PipelineAsync(request));
+        Assert.Equal((1, 1), ToCounts(_cluster.NowMs - startMs));
+    }
+
+    [Fact]
     public async Task Throttled_script_returns_its_lock_at_once_and_delays_only_the_next_transaction_of_its_connection()
     {
         await using var server = await InProcessCluster.StartWithRespAsync("", 1);

@@ -76,7 +76,7 @@ internal static class ClientCommand
             case "TRACKINGINFO" when call.Count == 2:
                 return TrackingCommands.Describe(call.Client.Notifications.Tracking);
             case "INFO" when call.Count == 2:
-                return writer => writer.Verbatim(session.FormatClientInfo(call.Client.Notifications) + "\n");
+                return writer => writer.Verbatim(session.FormatClientInfo(call.Client.Notifications, call.Database) + "\n");
             case "GETNAME" when call.Count == 2:
                 return writer => writer.Bulk(session.Name.Length == 0 ? null : Encoding.UTF8.GetBytes(session.Name));
             case "SETNAME" when call.Count == 3:
@@ -161,7 +161,7 @@ internal static class ClientCommand
                 return Fail(RespErrors.Syntax);
             }
         }
-        var text = string.Concat(clients.Select(c => c.Session.FormatClientInfo(c.Notifications) + "\n"));
+        var text = string.Concat(clients.Select(c => c.Session.FormatClientInfo(c.Notifications, c.Session.Database) + "\n"));
         return writer => writer.Verbatim(text);
     }
 

@@ -62,20 +62,13 @@ internal static class ConnectionCommands
         },
         new("SELECT", 2, CommandFlags.Fast)
         {
-            Syntax = "0",
+            Syntax = "index",
             Group = Group,
-            Summary = "Selects a database. Only database 0 exists.",
+            Summary = "Selects a database from 0 to 15. The Redis Cluster listener has only database 0.",
             Differences =
-                "Redis has 16 databases; Firecloud has one. After another database was refused, the connection refuses all commands "
-                + "on keys until SELECT 0 or RESET, so that a client that ignores the error cannot change database 0. In a "
-                + "transaction or a script, selecting a database from 1 to 15 aborts it and does not affect the connection.",
+                "After a number was refused, the connection refuses all commands on keys until a valid SELECT or RESET, so that a "
+                + "client that ignores the error cannot change the wrong database.",
             Plan = Select,
-            RunsWhen = call =>
-                !call.IsInScript
-                && call.Session.Transaction is null
-                && call.TryGetInteger(1, out var database)
-                && database != call.Session.Database,
-            Run = ChangeDatabase,
         },
     ];
 
@@ -229,6 +222,7 @@ internal static class ConnectionCommands
         session.WantsReplies = true;
         session.RepliesToSkip = 0;
         session.Database = 0;
+        session.RefusedDatabase = null;
         TransactionCommands.Discard(call);
         call.Client.Notifications.Reset();
         if (session.Anonymous is null)
@@ -238,19 +232,18 @@ internal static class ConnectionCommands
         return writer => writer.Simple("RESET");
     }
 
-    private static Task<ResponseWriter> ChangeDatabase(CommandCall call)
-    {
-        if (call.TryGetInteger(1, out var database))
-            call.Session.Database = database;
-        return Task.FromResult(Select(call));
-    }
-
     private static ResponseWriter Select(CommandCall call)
     {
         if (!call.TryGetInteger(1, out var database))
             return writer => writer.Error(RespErrors.NotAnInteger);
-        if (database != 0)
-            return writer => writer.Error(RespErrors.NoSuchDatabase(database));
-        return writer => writer.Ok();
+        var error = DatabaseArguments.Validate(call, database, "SELECT");
+        if (error is null)
+            call.Database = (int)database;
+        if (!call.IsInScript && !call.IsInExec)
+        {
+            call.Session.Database = call.Database;
+            call.Session.RefusedDatabase = error is null ? null : database;
+        }
+        return PushCommands.OkOrError(error);
     }
 }

@@ -1,5 +1,6 @@
 using System.Text;
 using System.Text.Unicode;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
@@ -16,14 +17,14 @@ internal static class PushCommands
     private const string KeySpace = ChannelNames.KeySpace;
     private const string KeyEvent = ChannelNames.KeyEvent;
     private const string PubSubDifferences =
-        "The keyspace notifications __keyspace@0__:KEY and __keyevent@0__:EVENT exist for the events `set`, `del` and `expired`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
+        "The keyspace notifications __keyspace@DB__:KEY and __keyevent@DB__:EVENT exist for the events `set`, `del` and `expired`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
         + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection. "
         + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
     private static readonly byte[][] EventChannels =
     [
-        .. KeyEvents.Names.Select(name => Encoding.ASCII.GetBytes(KeyEvent).Concat(name).ToArray()),
+        .. ChannelNames.KeyEventPrefixes.SelectMany(prefix => KeyEvents.Names.Select(name => prefix.Concat(name).ToArray())),
     ];
 
     public static readonly CommandSpec[] All =
@@ -184,7 +185,7 @@ internal static class PushCommands
         if (ValidatePrefix(call, prefix) is { } prefixError)
             return Fail(prefixError);
         var text = Encoding.UTF8.GetString(prefix);
-        return OkOrError(await ApplyAsync(call, [text], () => call.Client.Notifications.Watch(text)));
+        return OkOrError(await ApplyAsync(call, [text], () => call.Client.Notifications.Watch(text, call.Database)));
     }
 
     /// <summary>
@@ -216,19 +217,18 @@ internal static class PushCommands
     private static string? GetWatchedPrefix(byte[] channel, bool isPattern) =>
         GetKeyPrefix(channel, isPattern) is not { } prefix ? null
         : isPattern || prefix.Length == 0 ? Encoding.UTF8.GetString(prefix)
-        : KeyWatches.ForKey(Encoding.UTF8.GetString(prefix));
+        : KeyWatches.ForKey(Encoding.UTF8.GetString(DatabaseKeys.ToKey(ChannelNames.FindKeySpace(channel), prefix)));
 
     // Returns the common prefix of the keys that a channel or channel pattern covers. Returns null if no key notification can
     // match the channel or pattern.
     private static byte[]? GetKeyPrefix(byte[] channel, bool isPattern)
     {
-        var text = Encoding.Latin1.GetString(channel);
-        var end = isPattern ? text.IndexOfAny(['*', '?', '[', '\\']) : -1;
-        var literalPrefix = end < 0 ? text : text[..end];
-        if (literalPrefix.StartsWith(KeySpace, StringComparison.Ordinal))
-            return Encoding.Latin1.GetBytes(literalPrefix[KeySpace.Length..]);
+        var end = isPattern ? channel.AsSpan().IndexOfAny("*?[\\"u8) : -1;
+        var literalPrefix = end < 0 ? channel : channel[..end];
+        if (ChannelNames.FindKeySpace(literalPrefix) is >= 0 and var database)
+            return literalPrefix[ChannelNames.KeySpaces[database].Length..];
         var coversAllKeys =
-            (end >= 0 && KeySpace.StartsWith(literalPrefix, StringComparison.Ordinal))
+            (end >= 0 && Array.Exists(ChannelNames.KeySpaces, prefix => prefix.AsSpan().StartsWith(literalPrefix)))
             || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
         return coversAllKeys ? [] : null;
     }

@@ -87,7 +87,7 @@ internal static class PopCommands
             else if (pop.Error is { } error)
                 writer.Error(error);
             else
-                respond(writer, pop.Key, getPopped(pop));
+                respond(writer, DatabaseKeys.ToName(pop.Key), getPopped(pop));
         };
 
         static bool EndsSearch(RespRequest pop) => pop.Result is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched };

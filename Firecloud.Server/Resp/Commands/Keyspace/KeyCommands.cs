@@ -12,6 +12,7 @@ namespace Firecloud.Server.Resp.Commands.Keyspace;
 internal static class KeyCommands
 {
     private const string Group = "generic";
+    private const string SameObject = "ERR source and destination objects are the same";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -113,15 +114,24 @@ internal static class KeyCommands
         },
         new("COPY", -3, Write)
         {
-            Syntax = "source destination [DB 0] [REPLACE]",
+            Syntax = "source destination [DB index] [REPLACE]",
             Group = Group,
             Since = "6.2.0",
             Keys = new KeyPositions(1, 2, 1),
             Summary =
                 "Copies a value and its expiration to another key. Returns 1 on success, and 0 if the source does not exist, or if the destination exists and REPLACE is not given.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            Differences = "Firecloud has only database 0.",
             Plan = Copy,
+        },
+        new("MOVE", 3, Write | Fast)
+        {
+            Syntax = "key index",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary =
+                "Moves a key to another database. Returns 1 on success, and 0 if the key is missing or already exists there.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Plan = Move,
         },
     ];
 
@@ -182,7 +192,7 @@ internal static class KeyCommands
     {
         var (source, put) = call[1].AsSpan().SequenceEqual(call[2])
             ? (call.Submit(call[1], Operation.Get), default(RespRequest))
-            : SubmitCopy(call, replace);
+            : SubmitCopy(call, call[2], call.Database, replace);
         if (put is not null)
             call.SubmitDependent(call[1], () => put.Applied ? ClientOperations.Delete : null);
         return writer =>
@@ -201,6 +211,7 @@ internal static class KeyCommands
     private static ResponseWriter Copy(CommandCall call)
     {
         var replace = false;
+        long database = call.Database;
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "REPLACE"))
@@ -209,25 +220,40 @@ internal static class KeyCommands
             }
             else if (call.Is(i, "DB") && i + 1 < call.Count)
             {
-                if (!call.TryGetInteger(++i, out var database))
+                if (!call.TryGetInteger(++i, out database))
                     return Fail(RespErrors.NotAnInteger);
-                if (database != 0)
-                    return Fail(RespErrors.NoSuchDatabase(database));
+                if (DatabaseArguments.Validate(call, database, "Copying to another database") is { } error)
+                    return Fail(error);
             }
             else
             {
                 return Fail(RespErrors.Syntax);
             }
         }
-        if (call[1].AsSpan().SequenceEqual(call[2]))
-            return Fail("ERR source and destination objects are the same");
-        return RespondWithApplied(SubmitCopy(call, replace).Put);
+        if (database == call.Database && call[1].AsSpan().SequenceEqual(call[2]))
+            return Fail(SameObject);
+        call.WrittenDatabases = [(int)database];
+        return RespondWithApplied(SubmitCopy(call, call[2], (int)database, replace).Put);
+    }
+
+    private static ResponseWriter Move(CommandCall call)
+    {
+        if (!call.TryGetInteger(2, out var database))
+            return Fail(RespErrors.NotAnInteger);
+        if (DatabaseArguments.Validate(call, database, "MOVE") is { } error)
+            return Fail(error);
+        if (database == call.Database)
+            return Fail(SameObject);
+        call.WrittenDatabases = [call.Database, (int)database];
+        var (_, put) = SubmitCopy(call, call[1], (int)database, replace: false);
+        call.SubmitDependent(call[1], () => put.Applied ? ClientOperations.Delete : null);
+        return RespondWithApplied(put);
     }
 
     // A large collection is copied element by element, because its B-tree pages cannot be shared with another key.
-    private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, bool replace)
+    private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, byte[] name, int database, bool replace)
     {
-        var destination = replace ? null : call.Submit(call[2], Operation.Get);
+        var destination = replace ? null : call.Submit(name, Operation.Get, database);
         ArraySegment<CollectionMember> elements = default;
         var read = CollectionOperation.Read(null, collection =>
             elements = collection is TreeCollection tree && destination?.Result.Value is null ? ReadTree(call, tree) : default
@@ -235,8 +261,10 @@ internal static class KeyCommands
         var source = call.Submit(call[1], read with { ReturnsExpiry = true });
         return (
             source,
-            call.SubmitDependent(call[2], () =>
-                CreatePut(source.Result)?.WithExpiryOf(source.Result.ExpiresAt, source.Result.LeaseMs)
+            call.SubmitDependent(
+                name,
+                () => CreatePut(source.Result)?.WithExpiryOf(source.Result.ExpiresAt, source.Result.LeaseMs),
+                database
             )
         );
 

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;
@@ -37,19 +38,23 @@ internal static class RangeCommands
         {
             Syntax = "[ASYNC | SYNC]",
             Group = "server",
-            Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
+            Summary =
+                "Deletes the keys of all databases individually. The command requires `firecloud.resp.allow-flushall = on`.",
             Atomicity = DeletionAtomicity,
             Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = call => call.RunOnRangesAsync(FlushAsync),
+            Run = call => call.RunOnRangesAsync((_, ranges) => FlushAsync(call, ranges.WithDatabase(null))),
         },
-        new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
+        new("FLUSHDB", -1, CommandFlags.Write)
         {
             Syntax = "[ASYNC | SYNC]",
             Group = "server",
-            Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
-            Atomicity = "Atomic per key only.",
-            Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = call => call.RunOnRangesAsync(FlushAsync),
+            IsAlwaysAudited = true,
+            Summary =
+                "Deletes the keys of the selected database that the user may write. The deletion continues if the client disconnects.",
+            Atomicity = DeletionAtomicity,
+            Differences = "In database 0, the command requires the same rights and setting as FLUSHALL. In Redis, it is atomic.",
+            // A client can time out on a large cache, and must not leave it partly cleared.
+            Run = call => FlushAsync(call, call.CreateRanges(call.Server.Stopping, outlastsClient: true)),
         },
         new("FIRECLOUD.RANGE", -1, CommandFlags.ReadOnly)
         {
@@ -78,7 +83,7 @@ internal static class RangeCommands
                 "Deletes the keys with a prefix and returns their number. With LIMIT, deletes at most `count` keys and returns a cursor "
                 + "and the number. Repeat the command with that CURSOR on any node until the cursor is null, even if the number "
                 + "is 0. A user with key prefixes deletes only the keys under those prefixes. "
-                + "An empty prefix requires the same rights and setting as FLUSHALL.",
+                + "In database 0, an empty prefix requires the same rights and setting as FLUSHALL.",
             Atomicity =
                 DeletionAtomicity
                 + " After a failure, the error states how many keys were deleted, and repeating the command deletes the rest.",
@@ -182,16 +187,28 @@ internal static class RangeCommands
     {
         if (call.Count > 2 || (call.Count == 2 && !call.Is(1, "ASYNC") && !call.Is(1, "SYNC")))
             return Fail(RespErrors.Syntax);
-        if (!call.Server.Settings.AllowsFlush)
-        {
-            return Fail(
-                $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
-            );
-        }
+        if (GetFlushDenial(call, ranges) is { } denial)
+            return Fail(denial);
         var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit);
         return GetDeletionError(call.Spec.Name, deletion, call.Server.IsInOutage) is { } error
             ? Fail(error)
             : writer => writer.Ok();
+    }
+
+    private static string? GetFlushDenial(CommandCall call, UserRanges ranges)
+    {
+        const string Advice =
+            "in database 0, which also holds the keys of .NET and HTTP clients. Give the cache its own database (1 to 15)";
+        const string Setting = "firecloud.resp.allow-flushall = on for this node";
+        var isEnabled = call.Server.Settings.AllowsFlush;
+        return ranges.Database switch
+        {
+            null when !isEnabled => $"ERR FLUSHALL is disabled. Set {Setting}, or delete the keys with SCAN and DEL.",
+            0 when ranges.User.Level < AccessLevel.Admin =>
+                $"NOPERM User {ranges.User.Name} has no permissions to run the 'flushdb' command {Advice}.",
+            0 when !isEnabled => $"ERR FLUSHDB is disabled {Advice}, or set {Setting}.",
+            _ => null,
+        };
     }
 
     private static async Task<ResponseWriter> DeletePrefixAsync(CommandCall call, UserRanges ranges)
@@ -199,7 +216,7 @@ internal static class RangeCommands
         var options = ParseOptions(call, 2, ["LIMIT", "CURSOR"], []);
         if (options is null || (options.ContainsKey("CURSOR") && !options.ContainsKey("LIMIT")))
             return FailWithUsage(call);
-        if (RangeQuery.GetDeletionDenial(ranges.User, call[1], call.Server.Settings) is { } denial)
+        if (RangeQuery.GetDeletionDenial(ranges.User, call[1], call.Server.Settings, call.Database) is { } denial)
             return Fail($"NOPERM {denial}");
         var query = CreateQuery(options) with { Prefix = call[1] };
         if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)

@@ -33,7 +33,7 @@ internal static class ScanCommands
                 + "text, or if the user has key prefixes, the command reads only the keys with those prefixes.",
             Atomicity =
                 "Not a snapshot. A key that exists throughout the iteration is returned, and a key that never exists during the iteration is not returned. "
-                + "Cursors never expire and work on any node. An iteration over a prefix can repeat keys, as "
+                + "Cursors never expire and work on any node. An iteration over a prefix or in databases 1 to 15 can repeat keys, as "
                 + "[SCAN cursors](redis-protocol.md#scan-cursors) explains. Any other iteration returns each key once.",
             Differences =
                 "COUNT is capped at 10000. In an iteration without a prefix, keys with the same hash are returned in the same batch.",
@@ -46,7 +46,7 @@ internal static class ScanCommands
             Atomicity = RangeCommands.ListingAtomicity,
             Differences =
                 "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
-                + "prefixes, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
+                + "prefixes and in databases 1 to 15, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
             Run = call => call.RunOnRangesAsync(RandomKeyAsync),
         },
     ];
@@ -108,22 +108,32 @@ internal static class ScanCommands
         var user = ranges.User;
         var prefix = Glob.GetLiteralPrefix(options.Pattern);
         var interval = RangeCommands.GetInterval(call, prefix);
-        if (cursor == 0 && (prefix.Length > 0 || user.Prefixes.Count > 0))
+        if (cursor == 0 && (prefix.Length > 0 || ranges.HasPrefixes))
             return await ReadInKeyOrderAsync(call, ranges, interval, options);
         if (ScanAnchors.IsAnchorCursor(cursor))
         {
-            var anchor = await call.Server.ScanAnchors.FindAsync(
-                cursor,
-                key => interval.Contains(key.Span) && user.CanSeeKey(key.Bytes),
-                ranges
-            );
+            var anchor = await call.Server.ScanAnchors.FindAsync(cursor, IsCandidate, ranges);
             if (anchor is { } start)
-                return await ReadInKeyOrderAsync(call, ranges, interval with { Start = start.Bytes }, options);
+                return await ReadInKeyOrderAsync(
+                    call,
+                    ranges,
+                    interval with
+                    {
+                        Start = DatabaseKeys.ToName(start.Bytes),
+                    },
+                    options
+                );
             // The cursor's key is no longer known, so restart in hash order. This may repeat keys but skips none, and hash order
             // cursors always stay valid.
             cursor = 0;
         }
         return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
+
+        bool IsCandidate(Key key)
+        {
+            var name = DatabaseKeys.ToName(key.Bytes);
+            return DatabaseKeys.GetNumber(key.Span) == call.Database && interval.Contains(name) && user.CanSeeKey(name);
+        }
     }
 
     // The cursor is the number of the next hash bucket (Merkle tree leaf), so the scan is stateless and can continue on any node.
@@ -141,7 +151,10 @@ internal static class ScanCommands
         // revealing how many other keys exist.
         var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, cursor + (leaves / WindowsPerScan));
         var (entries, next) = await ranges.ReadLeavesAsync(cursor, end, options.Count);
-        return new KeyPage([.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => e.Key)], next % leaves);
+        return new KeyPage(
+            [.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => DatabaseKeys.ToName(e.Key))],
+            next % leaves
+        );
     }
 
     // Reads one key more than the client has requested. The next call resumes at that key. If there is none, the scan is
@@ -155,16 +168,15 @@ internal static class ScanCommands
     {
         var entries = await ranges.ReadKeysAsync(interval, options.Count + 1);
         var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind));
-        var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(entries[^1].Key) : 0;
+        var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(ranges.ToKey(entries[^1].Key.Bytes)) : 0;
         return new KeyPage([.. matches.Select(e => e.Key)], cursor);
     }
 
     private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call, UserRanges ranges)
     {
-        var candidates =
-            ranges.User.Prefixes.Count == 0
-                ? await ReadRandomLeafAsync(call.Server.Node, ranges)
-                : await ReadRandomRangeAsync(call, ranges);
+        var candidates = ranges.HasPrefixes
+            ? await ReadRandomRangeAsync(call, ranges)
+            : await ReadRandomLeafAsync(call.Server.Node, ranges);
         var key = candidates.Count == 0 ? null : candidates[Random.Shared.Next(candidates.Count)].Bytes;
         return writer => writer.Bulk(key);
     }
@@ -189,7 +201,7 @@ internal static class ScanCommands
     // Returns consecutive keys from a random position in one of the user's prefixes.
     private static async Task<IReadOnlyList<Key>> ReadRandomRangeAsync(CommandCall call, UserRanges ranges)
     {
-        foreach (var prefix in ranges.User.Prefixes.Shuffle())
+        foreach (var prefix in ranges.User.Prefixes.DefaultIfEmpty([]).Shuffle())
         {
             var interval = RangeCommands.GetInterval(call, prefix);
             var entries = await ranges.ReadKeysAsync(interval, RandomKeyCandidates);

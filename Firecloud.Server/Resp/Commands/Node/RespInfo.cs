@@ -4,6 +4,7 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;
@@ -130,20 +131,30 @@ internal static class RespInfo
         var expiring = hasCells ? 0 : node.Counters.ExpiringUserKeys;
         try
         {
-            var ranges = call.CreateRanges(call.Server.Stopping);
+            var ranges = call.CreateRanges(call.Account.Terminated);
             if (hasCells || isNamed)
             {
                 var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
                 keys = totals.Keys;
                 expiring = totals.Expiring;
+                if (isNamed && ranges.User.Level >= AccessLevel.Read)
+                    return FormatKeyspace(await DatabaseSizes.CountAsync(ranges, totals));
             }
         }
         catch (RangeRefusedException)
         {
             // Keep the fallback counts that were set above.
         }
-        return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
+        return FormatKeyspace([(keys, expiring)]);
     }
+
+    private static (string, object)[] FormatKeyspace((long Keys, long Expiring)[] sizes) =>
+        [
+            .. sizes
+                .Index()
+                .Where(each => each.Item.Keys > 0)
+                .Select(each => ($"db{each.Index}", (object)$"keys={each.Item.Keys},expires={each.Item.Expiring},avg_ttl=0")),
+        ];
 
     private static (string, object)[] GetServerFields(CommandCall call, ServerContext server)
     {

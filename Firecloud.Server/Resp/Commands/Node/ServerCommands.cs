@@ -76,15 +76,15 @@ internal static class ServerCommands
         {
             Group = Group,
             Summary =
-                "Returns the number of keys, without locks and internal records. The replicas keep counters, so the cost "
-                + "usually does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys "
+                "Returns the number of keys in the database, without locks and internal records. The cost usually depends only on "
+                + "the number of keys in databases 1 to 15. For a user with key prefixes, reads and counts only the keys "
                 + "with those prefixes.",
             Atomicity =
                 "The count is exact if the replicas of a quorum agree within about 250 ms. It is approximate while writes never "
                 + "pause or a member catches up. An expired key can count until it is removed, about one second later.",
             Differences =
                 "The command is not allowed inside a transaction. It reads all keys while shards move between cells, because the "
-                + "counters then include some keys twice. INFO keyspace never reads the keys.",
+                + "counters then include some keys twice. INFO counts all keys as `db0`, unless its `keyspace` section is named.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -103,12 +103,11 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
-        var totals =
-            ranges.User.Prefixes.Count > 0
-                ? null
-                : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
+        var totals = ranges.HasPrefixes
+            ? null
+            : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
         var count = totals is { HasDuplicates: false }
-            ? totals.Keys
+            ? (await DatabaseSizes.CountAsync(ranges, totals))[0].Keys
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
         return writer => writer.Integer(count);
     }
@@ -141,7 +140,7 @@ internal static class ServerCommands
         var patterns = call.Arguments[2..];
         if (patterns.Select(p => Glob.Validate(p)).FirstOrDefault(error => error is not null) is { } invalid)
             return Fail(invalid);
-        var found = GetConfigParameters(call.Server)
+        var found = GetConfigParameters(call.Server, call.Session.IsCluster)
             .Where(s => patterns.Any(p => Glob.Matches(p, Encoding.UTF8.GetBytes(s.Name), ignoreCase: true)))
             .ToList();
         return writer =>
@@ -156,10 +155,10 @@ internal static class ServerCommands
     }
 
     // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
-    private static IEnumerable<(string Name, string Value)> GetConfigParameters(ServerContext server) =>
+    private static IEnumerable<(string Name, string Value)> GetConfigParameters(ServerContext server, bool isCluster) =>
         [
             ("appendonly", "yes"),
-            ("databases", "1"),
+            ("databases", isCluster ? "1" : $"{DatabaseKeys.Count}"),
             ("maxclients", FormatNumber(server.MaxClients)),
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
