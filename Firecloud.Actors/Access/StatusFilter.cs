@@ -44,6 +44,7 @@ internal static class StatusFilter
         {
             Counters = status.Counters.Where(counter => IsHealthCounter(counter.Key)).ToDictionary(),
             Operations = [],
+            RefusedCommands = [],
             Streams = [.. status.Streams.Select(stream => stream with { RecordsPerSecond = 0 })],
             Store = status.Store is { } store ? RemoveSize(store) : null,
         };

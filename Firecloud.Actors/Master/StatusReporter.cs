@@ -93,6 +93,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             Counters = CollectCounters(transport),
             Tls = _node.Counters.Tls,
             Operations = _node.Counters.Operations,
+            RefusedCommands = _node.Counters.RefusedCommands.GetStatuses(),
             Version = NodeContext.ProgramVersion,
             MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
             MaxValueBytes = _node.Settings.Limits.MaxValueBytes,

@@ -141,6 +141,9 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of channel and pattern subscriptions that this node's clients hold.</summary>
     public long Subscriptions { get; internal set; }
 
+    /// <inheritdoc cref="Runtime.RefusedCommands"/>
+    public RefusedCommands RefusedCommands { get; } = new();
+
     /// <summary>Gets the number of bytes that can still be stored before the local store is full.</summary>
     public long HeadroomBytes { get; internal set; } = long.MaxValue;
 

@@ -10,7 +10,8 @@ namespace Firecloud.Host.Doctor;
 /// <param name="Address">The address (host:port) of the affected node.</param>
 /// <param name="Problem">A description of the problem, including the measured value.</param>
 /// <param name="Remedy">The recommended action for the operator.</param>
-internal sealed record Finding(string Address, string Problem, string Remedy);
+/// <param name="IsNotice">True if the finding concerns a client, and therefore does not affect the exit code.</param>
+internal sealed record Finding(string Address, string Problem, string Remedy, bool IsNotice = false);
 
 /// <summary>The result of a status request to one node.</summary>
 /// <param name="Node">The address (host:port) of the node.</param>
@@ -32,6 +33,7 @@ internal static class ClusterChecks
     private const double PacketLossThreshold = 0.05;
     private const long MinDatagramsForLossCheck = 1000;
     private const long ClockSkewThresholdMs = 1000;
+    private const long RecentRefusalMs = 60 * 60 * 1000;
 
     public static IReadOnlyList<Finding> FindProblems(IReadOnlyList<NodeProbeResult> nodes, CellOverview? cells = null)
     {
@@ -73,6 +75,7 @@ internal static class ClusterChecks
             .. responding.SelectMany(FindLinkProblems),
             .. responding.SelectMany(n => TlsChecks.FindExpiring(n.Node, n.Status!.Tls, n.Status.ClockMs)),
             .. FindClockSkew(responding),
+            .. responding.SelectMany(FindRefusedCommands),
         ];
     }
 
@@ -307,6 +310,17 @@ internal static class ClusterChecks
                 ),
                 backlog.Remedy
             ));
+
+    private static IEnumerable<Finding> FindRefusedCommands(NodeProbeResult node)
+    {
+        foreach (var refused in node.Status!.RefusedCommands.OrderByDescending(refused => refused.LastMs))
+        {
+            var ageMs = node.Status.ClockMs - refused.LastMs;
+            var text = $"Refused Redis command: {refused.Command} (total: {refused.Count}, last: {ageMs / 1000} s ago).";
+            if (ageMs < RecentRefusalMs)
+                yield return new Finding(node.Node, text, refused.Advice, IsNotice: true);
+        }
+    }
 
     private static IEnumerable<Finding> FindLinkProblems(NodeProbeResult node)
     {

@@ -84,7 +84,7 @@ internal static class CommandsMarkdown
         }
         AppendLine(text, "");
         AppendLine(text, "## Unsupported commands");
-        AppendLine(text, "Firecloud recognizes these commands and returns an error that suggests an alternative.");
+        AppendLine(text, "Firecloud recognizes these commands and returns `ERR unknown command`, followed by an alternative.");
         AppendLine(text, "");
         AppendLine(text, "| Category | Alternative | Commands |");
         AppendLine(text, "| --- | --- | --- |");

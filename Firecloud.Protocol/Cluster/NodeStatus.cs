@@ -155,6 +155,13 @@ internal sealed record OperationStatus(string Kind, long Done, long Refused, lon
 /// <param name="ClientCrlExpiryMs">The earliest expiry of the revocation lists, or null if there are none.</param>
 internal sealed record TlsStatus(long CertificateExpiryMs, long? ClientCaExpiryMs, long? ClientCrlExpiryMs);
 
+/// <summary>The refusals of one Redis command since the node started.</summary>
+/// <param name="Command">The name of the command, followed by the subcommand if only that is refused.</param>
+/// <param name="Count">The number of refusals.</param>
+/// <param name="LastMs">The time of the last refusal, in Unix milliseconds on the node's clock.</param>
+/// <param name="Advice">The remedy for the last refusal.</param>
+internal sealed record RefusedCommandStatus(string Command, long Count, long LastMs, string Advice);
+
 /// <summary>The status of a node, as printed by <c>firecloud status --json</c>.</summary>
 internal sealed record NodeStatus
 {
@@ -252,6 +259,13 @@ internal sealed record NodeStatus
 
     /// <summary>Gets the statistics for each kind of request. Kinds without any requests are omitted.</summary>
     public IReadOnlyList<OperationStatus> Operations { get; init; } = [];
+
+    /// <summary>Gets the Redis commands that the node has refused because they are unsupported or disabled.</summary>
+    public IReadOnlyList<RefusedCommandStatus> RefusedCommands
+    {
+        get;
+        init => field = value ?? [];
+    } = [];
 
     /// <summary>Gets the Firecloud version that the node runs.</summary>
     public string Version { get; init; } = "";

@@ -292,6 +292,12 @@ internal sealed class NodeMetrics : IDisposable
             "s",
             "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
         );
+        _meter.CreateObservableCounter(
+            "firecloud.resp.refused_commands",
+            () => Measure(MeasureRefusedCommands),
+            "{command}",
+            "The number of Redis commands that were refused as unsupported or disabled. The label firecloud_command is the name, or unknown."
+        );
         AddScaleOutMetrics();
     }
 
@@ -440,6 +446,15 @@ internal sealed class NodeMetrics : IDisposable
             // A stalled coordinator must not block the other metrics.
         }
     }
+
+    // One series always exists, so that a node without refusals can be told from a node that is not scraped.
+    private static IEnumerable<Measurement<long>> MeasureRefusedCommands(NodeStatus status) =>
+        status
+            .RefusedCommands.UnionBy([new(RefusedCommands.Unknown, 0, 0, "")], refused => refused.Command)
+            .Select(refused => new Measurement<long>(
+                refused.Count,
+                new KeyValuePair<string, object?>("firecloud.command", refused.Command)
+            ));
 
     private static double? GetRelayCount(MemberStatus member) =>
         member.Route switch

@@ -91,7 +91,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         );
         Assert.Matches(@"db0:keys=\d{4}", await redis.ExecuteAsync("INFO", "keyspace"));
         var queued = await redis.PipelineAsync(["MULTI"], ["DBSIZE"], ["DISCARD"]);
-        Assert.Equal("-ERR DBSIZE is not allowed inside a transaction.", queued[1]);
+        Assert.Equal("-ERR Command not allowed inside a transaction. Send DBSIZE outside MULTI.", queued[1]);
         Assert.Equal("+OK", await redis.ExecuteAsync("FLUSHALL"));
         Assert.Empty(await ListAsync(client));
 

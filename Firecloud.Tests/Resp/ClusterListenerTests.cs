@@ -33,7 +33,7 @@ public sealed class ClusterListenerTests
         Assert.Matches("pubsub.*:1, :1, :1", await client.ExecuteAsync("COMMAND", "INFO", "SPUBLISH"));
         Assert.Equal(["+OK", "+OK"], await client.PipelineAsync(["ASKING"], ["MSET", "foo", "1", "bar", "2"]));
         Assert.Matches("^-ERR .*resp.cluster.listen", await standalone.ExecuteAsync("CLUSTER", "NODES"));
-        Assert.DoesNotMatch("redis_mode:cluster|cluster_enabled", await standalone.ExecuteAsync("INFO"));
+        Assert.Matches("redis_mode:standalone.*cluster_enabled:0", await standalone.ExecuteAsync("INFO"));
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -49,7 +49,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("SETRANGE @ 2000000 x")]
     [InlineData("SETBIT @ 4000000000 1")]
     [InlineData("MEMORY STATS")]
-    [InlineData("XADD @ x")]
+    [InlineData("PFADD @ x")]
     [InlineData("NOSUCH")]
     public async Task Firecloud_specific_error_is_recognized_and_aborts_a_script(string commands)
     {

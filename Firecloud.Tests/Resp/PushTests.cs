@@ -103,7 +103,7 @@ public sealed class PushTests
         await ExpectAsync(writer, "SET a 1 EX 1000;SET b 1", "+OK", "+OK");
         await ExpectAsync(writer, "CONFIG SET notify-keyspace-events Egx", "+OK");
         var refusal = await writer.ExecuteAsync("CONFIG", "SET", "notify-keyspace-events", "Ee");
-        Assert.StartsWith("-ERR notify-keyspace-events", refusal, StringComparison.Ordinal);
+        Assert.StartsWith("-ERR CONFIG SET failed", refusal, StringComparison.Ordinal);
         await byEvent.ExecuteAsync("SUBSCRIBE", "__keyevent@0__:expired");
         await byKey.ExecuteAsync("PSUBSCRIBE", "__keyspace@0__:[ab]");
         await ExpectAsync(writer, "DEL a", ":1");

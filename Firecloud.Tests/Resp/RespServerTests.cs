@@ -384,7 +384,10 @@ public sealed class RespServerTests(ITestOutputHelper output)
         foreach (var (_, alternative, names) in UnsupportedCommands.Families)
         {
             foreach (var name in names)
-                Assert.Equal($"-ERR {name} is not supported by Firecloud. {alternative}", await client.ExecuteAsync(name, "x"));
+                Assert.Equal(
+                    $"-ERR unknown command '{name}', with args beginning with: 'x' {alternative}",
+                    await client.ExecuteAsync(name, "x")
+                );
         }
     }
 

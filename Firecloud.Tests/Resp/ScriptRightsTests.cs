@@ -70,7 +70,7 @@ public sealed class ScriptRightsTests(ScriptServerFixture fixture)
         await using var client = await fixture.ConnectAsync();
         foreach (var call in Calls.Split(';'))
             Assert.Matches(
-                "^-ERR .*(not allowed from script|cannot be part of a transaction)",
+                "^-ERR This Redis command is not allowed from script",
                 await client.ExecuteAsync(["EVAL", Forward, "0", .. call.Split(' ')])
             );
         Assert.Matches("^-ERR .* are reserved", await client.ExecuteAsync("EVAL", Forward, "0", "GET", Reserved));

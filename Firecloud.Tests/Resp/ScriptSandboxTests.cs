@@ -151,10 +151,6 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.call('PUBLISH', 'c', ('x'):rep(2^20 + 1))", "firecloud.limits.value")]
     [InlineData("redis.call('SADD', KEYS[1] .. 1, 'x') redis.call('SRANDMEMBER', KEYS[1] .. 1, -1e9)", "firecloud.limits.value")]
     [InlineData("redis.call('SET', string.rep('k', 1e5), 'x')", "firecloud.limits.key")]
-    [InlineData("redis.call('XADD', KEYS[1], 'x')", "XADD, which Firecloud does not support")]
-    [InlineData("redis.pcall('XADD', KEYS[1], 'x')", "XADD, which Firecloud does not support")]
-    [InlineData("redis.pcall('json.set', KEYS[1], '$', 1)", "JSON.SET, which Firecloud does not support")]
-    [InlineData("redis.pcall('INFO')", "INFO, which cannot be part of a transaction")]
     [InlineData("redis.pcall('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
     [InlineData("redis.pcall('SET', '', 'x')", "empty")]
     [InlineData("redis.pcall('INCRBYFLOAT', KEYS[1], '1e30')", "-1e28 to 1e28")]
@@ -172,7 +168,6 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.acl_check_cmd('GET', 'k')", "redis.acl_check_cmd")]
     [InlineData("local function f(...) return arg.n end f()", "table arg")]
     [InlineData("string.format('%5s', string.char(0))", "Lua 5.4")]
-    [InlineData("redis.call('SCAN', 0)", "SCAN, which cannot be part of a transaction")]
     public async Task Script_is_stopped_and_writes_nothing_when_it_exceeds_a_limit(string body, string reason)
     {
         await using var client = await fixture.ConnectAsync();

@@ -23,6 +23,7 @@ public sealed class ScriptServerFixture : IAsyncLifetime
     {
         Cluster = await InProcessCluster.StartWithRespAsync(
             $$"""
+            allow-flushall = off
             scripts { max-instructions = 1000000, max-memory = 4 MiB, max-time = 60 s }
             users = ["boss {{Hash}} admin", "app {{Hash}} write app:", "reader {{Hash}} read", "plain {{Hash}} write/no-scripts"]
             """,

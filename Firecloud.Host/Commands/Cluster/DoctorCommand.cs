@@ -78,6 +78,7 @@ internal static class DoctorCommand
                         ["address"] = f.Address,
                         ["problem"] = f.Problem,
                         ["remedy"] = f.Remedy,
+                        ["notice"] = f.IsNotice,
                     }
             );
             Console.WriteLine(new JsonArray([.. list]).ToJsonString());
@@ -89,6 +90,6 @@ internal static class DoctorCommand
             if (findings.Count == 0)
                 Console.WriteLine("No problems found.");
         }
-        return findings.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
+        return findings.All(finding => finding.IsNotice) ? ExitCodes.Success : ExitCodes.NegativeResult;
     }
 }

@@ -111,6 +111,9 @@ internal sealed class Votes
         return voters.GetSubsets().Count(IsQuorum);
     }
 
+    /// <summary>Returns the number of members in the smallest quorum.</summary>
+    internal int GetMinQuorumSize() => AllMembers.GetSubsets().Where(IsQuorum).Min(members => members.Count);
+
     /// <summary>Returns a copy of the vote counts, indexed by member slot.</summary>
     internal int[] ToArray() => [.. _votes];
 

@@ -23,18 +23,6 @@ internal static class ClusterCommands
             Summary = "Returns the nodes and their hash slots. To change them, run 'firecloud cell'.",
             Plan = Cluster,
         },
-        new("READONLY", 1, CommandFlags.Fast)
-        {
-            Group = Group,
-            Summary = "Stops redirecting the reads of this cell's keys to the primary.",
-            Plan = call => SetReadsFromReplicas(call, true),
-        },
-        new("READWRITE", 1, CommandFlags.Fast)
-        {
-            Group = Group,
-            Summary = "Ends the effect of READONLY.",
-            Plan = call => SetReadsFromReplicas(call, false),
-        },
         new("ASKING", 1, CommandFlags.Fast)
         {
             Group = Group,
@@ -52,12 +40,6 @@ internal static class ClusterCommands
                 return spec;
         }
         return CommandTable.Find(name);
-    }
-
-    private static ResponseWriter SetReadsFromReplicas(CommandCall call, bool isEnabled)
-    {
-        call.Session.Redirects!.ReadsFromReplicas = isEnabled;
-        return writer => writer.Ok();
     }
 
     private static ResponseWriter Cluster(CommandCall call)

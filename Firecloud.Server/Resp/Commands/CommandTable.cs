@@ -26,6 +26,8 @@ internal static class CommandTable
         .. ConnectionCommands.All,
         .. ClientCommand.All,
         .. ServerCommands.All,
+        .. ReplicationCommands.All,
+        .. DiagnosticCommands.All,
         .. CommandCommand.All,
         .. StringCommands.All,
         .. SubstringCommands.All,

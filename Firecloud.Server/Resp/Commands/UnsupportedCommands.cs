@@ -12,6 +12,7 @@ internal static class UnsupportedCommands
     public static IReadOnlyList<(string Family, string Alternative, string[] Names)> Families { get; } =
     [
         ("Functions", "Firecloud does not store function libraries. Use EVAL or EVALSHA.", ["FCALL", "FCALL_RO", "FUNCTION"]),
+        ("Modules", "Firecloud has no modules. Use the core data types.", ["JSON.GET", "JSON.SET", "FT.CREATE", "FT.SEARCH"]),
         ("Monitoring", "The audit log (firecloud.security.audit) records writes.", ["MONITOR"]),
         (
             "Hash field expiration",
@@ -66,8 +67,6 @@ internal static class UnsupportedCommands
                 "PSYNC",
                 "SYNC",
                 "REPLCONF",
-                "WAIT",
-                "WAITAOF",
                 "DUMP",
                 "RESTORE",
                 "MIGRATE",
@@ -76,13 +75,13 @@ internal static class UnsupportedCommands
         (
             "Redis Cluster",
             "Connect to the Redis Cluster listener instead (firecloud.resp.cluster.listen).",
-            ["CLUSTER", "READONLY", "READWRITE", "ASKING"]
+            ["CLUSTER", "ASKING"]
         ),
         ("Sentinel", "Connect to the Sentinel listener instead (firecloud.resp.sentinel.listen).", ["SENTINEL"]),
         (
             "Other administration",
             "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/status.md.",
-            ["ACL", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
+            ["ACL", "SHUTDOWN", "DEBUG"]
         ),
     ];
 
@@ -92,10 +91,5 @@ internal static class UnsupportedCommands
     ];
 
     private static CommandSpec CreateSpec(string name, string alternative) =>
-        new(name, -1, CommandFlags.None)
-        {
-            Group = CommandSpec.UnsupportedGroup,
-            Summary = alternative,
-            Plan = _ => writer => writer.Error($"ERR {name} is not supported by Firecloud. {alternative}"),
-        };
+        new(name, -1, CommandFlags.None) { Group = CommandSpec.UnsupportedGroup, Summary = alternative };
 }

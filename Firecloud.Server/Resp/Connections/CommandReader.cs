@@ -73,6 +73,7 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
             hasMore = Parse(ref remaining, count);
         }
         _unparsedBytes = remaining.Length;
+        server.Counters.CountInput(buffer.Length - _unparsedBytes);
         if (!_largeCommand.IsActive)
             account.ChargeRead(buffer.Length - _unparsedBytes);
         else if (Commands.Count > 0)

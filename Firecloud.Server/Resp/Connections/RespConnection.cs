@@ -371,7 +371,8 @@ internal sealed class RespConnection : IClientContext
             using (await Account.BeginStepAsync(cost))
             {
                 call.Rejection = rejection
-                    ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call))
+                    ?? (spec is null ? null : CommandRules.GetRejectionReason(call))
+                    ?? CommandRefusal.FindUnsupported(call)?.Report(call)
                     ?? RejectInOutage(call.Spec);
                 if (call.Rejection is null)
                     redirect = redirects?.GetError(call.Spec, arguments, Session.Watched is not null);

@@ -415,6 +415,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     private void OnTimer()
     {
+        Counters.Sample(Time.MonotonicMs() - StartedMs);
         CloseTimedOutConnections();
         if (Node.LastingOutage is null)
             return;

@@ -130,6 +130,8 @@ internal static class CommandRules
         var isSubcommand = call.IsAdmin && spec.AdminSubcommands.Count > 0;
         var command = isSubcommand ? $"{spec.LowerName}|{call.Text(1).ToLowerInvariant()}" : spec.LowerName;
         var error = $"NOPERM User {user.Name} has no permissions to run the '{command}' command";
+        if (call is { IsAdmin: true, IsInScript: false })
+            new CommandRefusal(command.ToUpperInvariant(), error, "The command requires the admin permission.").Report(call);
         return decision == AccessDecision.Unauthenticated ? $"{error}. {AccessPolicy.Remedy}" : error;
     }
 

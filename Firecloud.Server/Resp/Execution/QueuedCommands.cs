@@ -3,6 +3,8 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
 internal sealed class QueuedCommands(IClientContext client)
 {
+    private const string NotAllowed = "ERR Command not allowed inside a transaction.";
+
     // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
     // flag, so the command is not audited until EXEC runs it.
     private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
@@ -46,9 +48,9 @@ internal sealed class QueuedCommands(IClientContext client)
     {
         var spec = call.Spec;
         var settings = call.Server.Settings;
-        var isForbidden = spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup;
+        var isForbidden = spec.GetPlan(call) is null || call.IsAdmin || spec.Group == "firecloud";
         if (isForbidden)
-            return $"ERR {spec.Name} is not allowed inside a transaction.";
+            return new CommandRefusal(spec.Name, NotAllowed, $"Send {spec.Name} outside MULTI.").Report(call);
         // Limit the key arguments, because EXEC creates a request for each, which takes much more memory than the argument.
         _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
         if (_keyArguments > CommandRules.MaxArguments)

@@ -10,6 +10,18 @@ internal sealed class RespCounters
     private long _protocolErrors;
     private long _output;
     private long _evicted;
+    private long _input;
+    private long _sampledCommands;
+    private long _sampledMs;
+
+    /// <summary>Gets the rate of commands between the last two samples.</summary>
+    public long CommandsPerSecond { get; private set; }
+
+    /// <summary>Gets the largest size of the managed heap in any sample, in bytes.</summary>
+    public long PeakMemoryBytes { get; private set; }
+
+    /// <summary>Gets the total number of bytes received from clients.</summary>
+    public long Input => Interlocked.Read(ref _input);
 
     /// <summary>Gets the total number of accepted connections.</summary>
     public long Connections => Interlocked.Read(ref _connections);
@@ -33,6 +45,18 @@ internal sealed class RespCounters
 
     /// <summary>Gets the number of connections that are waiting in a blocking command.</summary>
     public int BlockedClients => Volatile.Read(ref _blockedClients);
+
+    /// <summary>Updates the rate and the peak. Only the server's timer calls this method.</summary>
+    public void Sample(long uptimeMs)
+    {
+        var commands = Commands;
+        CommandsPerSecond = (commands - _sampledCommands) * 1000 / Math.Max(1, uptimeMs - _sampledMs);
+        PeakMemoryBytes = Math.Max(PeakMemoryBytes, GC.GetTotalMemory(false));
+        _sampledCommands = commands;
+        _sampledMs = uptimeMs;
+    }
+
+    public void CountInput(long bytes) => Interlocked.Add(ref _input, bytes);
 
     public void AddBlockedClients(int count) => Interlocked.Add(ref _blockedClients, count);
 

@@ -21,6 +21,7 @@ internal sealed class ScriptInvocation : StoreCommand
     private readonly int _keyCount;
     private readonly HashSet<Key> _declaredKeys = [];
     private Denials? _denials;
+    private bool _hasReportedRefusal;
 
     // Only the results of the last run are kept, because the ScriptRun would keep all values of the transaction alive.
     private (byte[] Response, List<PendingMessage> Messages, HashSet<Key>? ReplacedKeys) _lastRun;
@@ -123,6 +124,15 @@ internal sealed class ScriptInvocation : StoreCommand
                 CommandAudit.GetArguments(command),
                 isSpeculative
             );
+    }
+
+    /// <summary>Returns the error of a refused command, and counts it unless an earlier run has done so.</summary>
+    public string ReportOnce(CommandRefusal refusal)
+    {
+        if (_hasReportedRefusal)
+            return refusal.Error;
+        _hasReportedRefusal = true;
+        return refusal.Report(Call);
     }
 
     /// <summary>Writes the permission denials that the script's last run deferred to the audit log.</summary>

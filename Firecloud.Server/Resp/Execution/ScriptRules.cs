@@ -5,18 +5,20 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>Decides which commands a script may call.</summary>
 internal static class ScriptRules
 {
+    private const string NotAllowed = "ERR This Redis command is not allowed from script";
+
     /// <summary>
-    /// Returns an error message if a script calls a command that Redis may allow but Firecloud cannot run, and null otherwise.
+    /// Returns a refusal if a script calls a command that Redis may allow but Firecloud cannot run, and null otherwise.
     /// </summary>
     /// <remarks>This includes unknown commands, because a newer Redis version or a module may provide them.</remarks>
-    public static string? GetUnsupportedReason(CommandCall call) =>
-        ReferenceEquals(call.Spec, CommandSpec.Unknown) || call.Spec.Group == CommandSpec.UnsupportedGroup
-            ? $"The script called {RespErrors.Excerpt(call[0]).ToUpperInvariant()}, which Firecloud does not support."
-        : !IsAllowed(call) && !IsForbiddenByRedis(call)
-            ? $"The script called {call.Spec.Name}, which cannot be part of a transaction. Call it outside the script."
-        : call.Count > CommandRules.MaxArguments
-            ? $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
-        : null;
+    public static CommandRefusal? FindUnsupported(CommandCall call)
+    {
+        if (IsForbiddenByRedis(call))
+            return null;
+        if (CommandRefusal.FindUnsupported(call) is { } refusal)
+            return refusal with { Prefix = $"ERR Unknown Redis command called from script: '{RespErrors.Excerpt(call[0])}'." };
+        return IsAllowed(call) ? null : new(call.Spec.Name, $"{NotAllowed}.", $"Call {call.Spec.Name} outside the script.");
+    }
 
     /// <summary>
     /// Returns the error that a script receives instead of the command's response, or null if the command may run.
@@ -25,7 +27,7 @@ internal static class ScriptRules
     /// <param name="isReadOnly">True if the script must not write, whatever the rights of its user are.</param>
     public static string? GetRejectionReason(CommandCall call, bool isReadOnly) =>
         !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
-        : !IsAllowed(call) ? "ERR This Redis command is not allowed from script"
+        : !IsAllowed(call) ? NotAllowed
         : isReadOnly && call.Spec.Flags.HasFlag(CommandFlags.Write) ? "ERR Write commands are not allowed from read-only scripts."
         : CommandRules.GetRejectionReason(call);
 
@@ -44,7 +46,10 @@ internal static class ScriptRules
     private static bool IsAllowed(CommandCall call) =>
         call.Spec.Plan is not null
         && !call.IsAdmin
-        && (IsDataCommand(call.Spec) || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH" or "SPUBLISH");
+        && (
+            IsDataCommand(call.Spec)
+            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "INFO" or "PUBLISH" or "SPUBLISH"
+        );
 
     private static bool IsDataCommand(CommandSpec spec) =>
         spec is { RequiredKind: not null } or { Group: "generic" } && !spec.Keys.IsEmpty;

@@ -166,8 +166,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         var rejection = ScriptRules.GetRejectionReason(call, invocation.IsReadOnly);
         if (rejection is not null)
             invocation.AuditIfDenied(call, isSpeculative: workspace.HasGuesses);
-        if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
-            throw new ScriptStoppedException(unsupported);
+        if (ScriptRules.FindUnsupported(call) is { } refusal)
+            throw new ScriptStoppedException(invocation.ReportOnce(refusal));
+        if (call.Count > CommandRules.MaxArguments)
+            throw new ScriptStoppedException(
+                $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
+            );
         if (rejection is null)
             call.Plan();
         else

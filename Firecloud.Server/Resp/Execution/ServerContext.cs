@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using System.Security.Cryptography;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
@@ -88,6 +89,9 @@ internal abstract class ServerContext
     public TimeProvider Time { get; }
 
     public long StartedMs { get; }
+
+    /// <summary>Gets the random ID by which clients and monitors detect a restart.</summary>
+    public string RunId { get; } = RandomNumberGenerator.GetHexString(40, lowercase: true);
 
     /// <summary>Gets the endpoint that the server listens on.</summary>
     public IPEndPoint Address { get; protected set; } = new(IPAddress.None, 0);

@@ -1,3 +1,4 @@
+using Firecloud.Actors.Runtime;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
@@ -8,34 +9,37 @@ namespace Firecloud.Server.Resp.Execution;
 /// </summary>
 internal static class Subcommands
 {
-    // The subcommands that Redis has and Firecloud lacks.
+    // The subcommands that Redis has and Firecloud lacks. Only these are counted by name.
     private static readonly Dictionary<string, string[]> Missing = new()
     {
-        ["CLIENT"] = ["PAUSE", "UNPAUSE", "UNBLOCK"],
+        ["CLIENT"] = ["PAUSE", "UNPAUSE", "UNBLOCK", "MAINT_NOTIFICATIONS"],
+        ["CONFIG"] = ["REWRITE", "RESETSTAT"],
         ["COMMAND"] = ["GETKEYSANDFLAGS"],
         ["MEMORY"] = ["DOCTOR", "MALLOC-STATS", "PURGE", "STATS"],
         ["SCRIPT"] = ["DEBUG"],
     };
 
-    /// <summary>
-    /// Handles a subcommand that the command's own handler did not match. HELP returns the command's documentation, and anything
-    /// else returns an error.
-    /// </summary>
-    /// <param name="call">The command, whose first argument is the subcommand name.</param>
-    public static ResponseWriter HandleUnmatched(CommandCall call)
+    /// <summary>Returns the refusal of a subcommand that the command's definition does not list, or null.</summary>
+    public static CommandRefusal? FindUnsupported(CommandCall call)
     {
         var spec = call.Spec;
-        var name = call.Text(1).ToUpperInvariant();
-        if (name == "HELP" && call.Count == 2)
-            return Help(spec);
-        var error =
-            name == "HELP" || spec.Subcommands.Contains(name)
-                ? RespErrors.WrongArity($"{spec.LowerName}|{name.ToLowerInvariant()}")
-            : Missing.GetValueOrDefault(spec.Name, []).Contains(name)
-                ? $"ERR {spec.Name} {name} is not supported by Firecloud. {spec.Name} HELP lists the supported subcommands."
-            : RespErrors.UnknownSubcommand(spec.Name, call[1]);
-        return writer => writer.Error(error);
+        if (call.Is(1, "HELP") || Find(spec.Subcommands, call) is not null)
+            return null;
+        var name = Find(Missing.GetValueOrDefault(spec.Name, []), call) ?? RefusedCommands.Unknown;
+        return new($"{spec.Name} {name}", $"ERR unknown subcommand '{RespErrors.Excerpt(call[1])}'.", $"Try {spec.Name} HELP.");
     }
+
+    /// <summary>
+    /// Handles a subcommand that the command's own handler did not match. HELP returns the command's documentation, and anything
+    /// else has a wrong argument count.
+    /// </summary>
+    /// <param name="call">The command, whose first argument is the subcommand name.</param>
+    public static ResponseWriter HandleUnmatched(CommandCall call) =>
+        call.Is(1, "HELP") && call.Count == 2
+            ? Help(call.Spec)
+            : Responses.Fail(RespErrors.WrongArity($"{call.Spec.LowerName}|{call.Text(1).ToLowerInvariant()}"));
+
+    private static string? Find(IReadOnlyList<string> names, CommandCall call) => names.FirstOrDefault(name => call.Is(1, name));
 
     private static ResponseWriter Help(CommandSpec spec)
     {

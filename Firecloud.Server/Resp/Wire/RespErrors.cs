@@ -117,6 +117,12 @@ internal static class RespErrors
     {
         if (result.Kind == ResultKind.Unknown)
             return $"UNKNOWN {command} may have been applied: {result.Message}";
+        // A script that calls a refused command is stopped with a complete error.
+        if (
+            result is { Reason: RefusalCode.BadRequest, Message: { } error }
+            && error.StartsWith("ERR ", StringComparison.Ordinal)
+        )
+            return error;
         var prefix = result.Reason switch
         {
             // Celery reconnects after this prefix, but exits after any other.
@@ -144,9 +150,6 @@ internal static class RespErrors
     }
 
     public static string WrongArity(string command) => $"ERR wrong number of arguments for '{command}' command";
-
-    public static string UnknownSubcommand(string command, byte[] name) =>
-        $"ERR unknown subcommand '{Excerpt(name)}'. Try {command} HELP.";
 
     /// <summary>Decodes client-supplied bytes as UTF-8 for use in an error message, and truncates long input.</summary>
     public static string Excerpt(byte[] text, int maxLength = MaxExcerptLength) =>

@@ -188,25 +188,32 @@ internal static class RangeCommands
         if (call.Count > 2 || (call.Count == 2 && !call.Is(1, "ASYNC") && !call.Is(1, "SYNC")))
             return Fail(RespErrors.Syntax);
         if (GetFlushDenial(call, ranges) is { } denial)
-            return Fail(denial);
+            return Fail(denial.Report(call));
         var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit);
         return GetDeletionError(call.Spec.Name, deletion, call.Server.IsInOutage) is { } error
             ? Fail(error)
             : writer => writer.Ok();
     }
 
-    private static string? GetFlushDenial(CommandCall call, UserRanges ranges)
+    private static CommandRefusal? GetFlushDenial(CommandCall call, UserRanges ranges)
     {
         const string Advice =
-            "in database 0, which also holds the keys of .NET and HTTP clients. Give the cache its own database (1 to 15)";
+            "Database 0 also holds the keys of .NET and HTTP clients. Give the cache its own database (1 to 15)";
         const string Setting = "firecloud.resp.allow-flushall = on for this node";
         var isEnabled = call.Server.Settings.AllowsFlush;
         return ranges.Database switch
         {
-            null when !isEnabled => $"ERR FLUSHALL is disabled. Set {Setting}, or delete the keys with SCAN and DEL.",
-            0 when ranges.User.Level < AccessLevel.Admin =>
-                $"NOPERM User {ranges.User.Name} has no permissions to run the 'flushdb' command {Advice}.",
-            0 when !isEnabled => $"ERR FLUSHDB is disabled {Advice}, or set {Setting}.",
+            null when !isEnabled => new(
+                "FLUSHALL",
+                "ERR FLUSHALL is disabled.",
+                $"Set {Setting}, or delete the keys with SCAN and DEL."
+            ),
+            0 when ranges.User.Level < AccessLevel.Admin => new(
+                "FLUSHDB",
+                $"NOPERM User {ranges.User.Name} has no permissions to run the 'flushdb' command.",
+                $"{Advice}."
+            ),
+            0 when !isEnabled => new("FLUSHDB", "ERR FLUSHDB is disabled in database 0.", $"{Advice}, or set {Setting}."),
             _ => null,
         };
     }

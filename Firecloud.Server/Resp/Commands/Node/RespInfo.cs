@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
@@ -37,21 +36,39 @@ internal static class RespInfo
 
     public static async Task<ResponseWriter> RunAsync(CommandCall call)
     {
-        var requestedSections = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
-        var includeAll = requestedSections.Count == 0 || requestedSections.Overlaps(["all", "default", "everything"]);
-        var hasPrefixes = call.Session.User!.Prefixes.Count > 0;
         var text = new StringBuilder();
-        foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
-        {
-            if (section == "cluster" && !call.Session.IsCluster)
-                continue;
-            if (text.Length > 0)
-                text.Append("\r\n");
-            text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
-            foreach (var (name, value) in await GetSectionFieldsAsync(section, call, call.Server))
-                text.Append(CultureInfo.InvariantCulture, $"{name}:{(hasPrefixes ? HideTotal(name, value) : value)}\r\n");
-        }
+        foreach (var section in GetRequestedSections(call))
+            AppendSection(text, call, section, await GetSectionFieldsAsync(section, call, call.Server));
         return writer => writer.Verbatim(text.ToString());
+    }
+
+    /// <summary>Returns only the sections that need no waiting, because a script or a transaction may hold locks.</summary>
+    public static ResponseWriter Plan(CommandCall call) =>
+        writer =>
+        {
+            var text = new StringBuilder();
+            foreach (var section in GetRequestedSections(call))
+            {
+                if (GetLocalFields(section, call, call.Server) is { } fields)
+                    AppendSection(text, call, section, fields);
+            }
+            writer.Verbatim(text.ToString());
+        };
+
+    private static IEnumerable<string> GetRequestedSections(CommandCall call)
+    {
+        var names = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
+        return names.Count == 0 || names.Overlaps(["all", "default", "everything"]) ? Sections : Sections.Where(names.Contains);
+    }
+
+    private static void AppendSection(StringBuilder text, CommandCall call, string section, IEnumerable<(string, object)> fields)
+    {
+        var hasPrefixes = call.Session.User!.Prefixes.Count > 0;
+        if (text.Length > 0)
+            text.Append("\r\n");
+        text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
+        foreach (var (name, value) in fields)
+            text.Append(CultureInfo.InvariantCulture, $"{name}:{(hasPrefixes ? HideTotal(name, value) : value)}\r\n");
     }
 
     // Hides server-wide totals that would reveal other users' activity. They become constants, because clients expect the fields.
@@ -61,6 +78,8 @@ internal static class RespInfo
             "connected_clients" or "total_connections_received" => 1,
             "mem_clients_normal"
             or "total_commands_processed"
+            or "instantaneous_ops_per_sec"
+            or "total_net_input_bytes"
             or "total_net_output_bytes"
             or "rejected_connections"
             or "blocked_clients"
@@ -71,11 +90,7 @@ internal static class RespInfo
             _ => value,
         };
 
-    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
-        string section,
-        CommandCall call,
-        ServerContext server
-    ) =>
+    private static (string, object)[]? GetLocalFields(string section, CommandCall call, ServerContext server) =>
         section switch
         {
             "server" => GetServerFields(call, server),
@@ -85,39 +100,50 @@ internal static class RespInfo
                 ("maxclients", server.MaxClients),
                 ("blocked_clients", server.Counters.BlockedClients),
             ],
-            "memory" =>
-            [
-                ("used_memory", GC.GetTotalMemory(false)),
-                ("used_memory_rss", Environment.WorkingSet),
-                ("maxmemory", 0),
-                ("maxmemory_policy", "noeviction"),
-                ("mem_clients_normal", server.Budget.Memory.Bytes),
-                ("maxmemory_clients", server.Settings.MemoryBytes),
-            ],
+            "memory" => GetMemoryFields(server),
             "persistence" =>
             [
                 ("loading", server.Node.LastingOutage is null ? 0 : 1),
                 ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0),
+                ("rdb_bgsave_in_progress", 0),
+                ("aof_rewrite_in_progress", 0),
             ],
             "stats" =>
             [
                 ("total_connections_received", server.Counters.Connections),
                 ("total_commands_processed", server.Counters.Commands),
+                ("instantaneous_ops_per_sec", server.Counters.CommandsPerSecond),
+                ("total_net_input_bytes", server.Counters.Input),
                 ("total_net_output_bytes", server.Counters.Output),
                 ("rejected_connections", server.Counters.Rejected),
+                ("evicted_keys", 0),
                 ("evicted_clients", server.Counters.Evicted),
                 ("pubsub_channels", server.Channels.Channels.Count),
                 ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
-            "cluster" => [("cluster_enabled", 1)],
-            "replication" when call.Topology is { } topology => GetReplicationFields(topology),
-            "replication" => [("role", await call.Session.Role.GetAsync(call)), ("connected_slaves", 0)],
+            "cluster" => [("cluster_enabled", call.Session.IsCluster ? 1 : 0)],
+            "replication" => GetReplicationFields(call.Topology),
             "cpu" => GetCpuFields(),
+            _ => null,
+        };
+
+    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
+        string section,
+        CommandCall call,
+        ServerContext server
+    ) =>
+        section switch
+        {
+            "replication" when call.Topology is null =>
+            [
+                ("role", await call.Session.Role.GetAsync(call)),
+                ("connected_slaves", 0),
+            ],
             // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
             "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],
             "keyspace" => await GetKeyspaceFieldsAsync(call),
-            _ => await GetFirecloudFieldsAsync(server),
+            _ => GetLocalFields(section, call, server) ?? await GetFirecloudFieldsAsync(server),
         };
 
     // Clients send INFO whenever they connect, so wait for the replicas only if the keyspace section was requested explicitly.
@@ -167,15 +193,34 @@ internal static class RespInfo
             ("os", RuntimeInformation.OSDescription),
             ("arch_bits", 64),
             ("process_id", Environment.ProcessId),
+            ("run_id", server.RunId),
             ("tcp_port", call.Topology?.Self.Port ?? server.Address.Port),
             ("uptime_in_seconds", uptime),
             ("uptime_in_days", uptime / 86_400),
         ];
     }
 
-    private static (string, object)[] GetReplicationFields(ClusterTopology topology)
+    private static (string, object)[] GetMemoryFields(ServerContext server)
     {
-        if (topology.IsPrimary)
+        var usedBytes = GC.GetTotalMemory(false);
+        return
+        [
+            .. GetSizeFields("used_memory", usedBytes),
+            .. GetSizeFields("used_memory_rss", Environment.WorkingSet),
+            .. GetSizeFields("used_memory_peak", Math.Max(usedBytes, server.Counters.PeakMemoryBytes)),
+            .. GetSizeFields("maxmemory", 0),
+            ("maxmemory_policy", "noeviction"),
+            ("mem_clients_normal", server.Budget.Memory.Bytes),
+            ("maxmemory_clients", server.Settings.MemoryBytes),
+        ];
+    }
+
+    private static (string, object)[] GetSizeFields(string name, long bytes) =>
+        [(name, bytes), ($"{name}_human", string.Create(CultureInfo.InvariantCulture, $"{bytes / (1024.0 * 1024):0.00}M"))];
+
+    private static (string, object)[] GetReplicationFields(ClusterTopology? topology)
+    {
+        if (topology is null || topology.IsPrimary)
             return [("role", "master"), ("connected_slaves", 0)];
         var primary = topology.LocalCell.Primary;
         return [("role", "slave"), ("master_host", primary.Host), ("master_port", primary.Port), ("master_link_status", "up")];
@@ -183,12 +228,8 @@ internal static class RespInfo
 
     private static (string, object)[] GetCpuFields()
     {
-        using var process = Process.GetCurrentProcess();
-        return
-        [
-            ("used_cpu_sys", process.PrivilegedProcessorTime.TotalSeconds),
-            ("used_cpu_user", process.UserProcessorTime.TotalSeconds),
-        ];
+        var usage = Environment.CpuUsage;
+        return [("used_cpu_sys", usage.PrivilegedTime.TotalSeconds), ("used_cpu_user", usage.UserTime.TotalSeconds)];
     }
 
     internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(ServerContext server)

@@ -20,7 +20,7 @@ internal static class ServerCommands
 
     private const string Group = "server";
     private const string SettingsAreFixed =
-        "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node.";
+        "Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node.";
 
     // The approximate memory overhead of a record in bytes, excluding its key and value.
     private const int RecordOverheadBytes = 300;
@@ -32,13 +32,17 @@ internal static class ServerCommands
             Syntax = "[section …]",
             Group = Group,
             Summary =
-                "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
+                "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, cluster, keyspace and firecloud.",
             Differences =
-                "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
+                "Only the fields that Firecloud measures are returned, which excludes `keyspace_hits` and `expired_keys`. "
+                + "Scripts and transactions do not receive the sections keyspace and firecloud. "
+                + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
                 + "`INFO keyspace` returns the counters of the replicas, which are "
                 + "estimates during writes and shard moves. `avg_ttl` is always 0.",
+            Plan = RespInfo.Plan,
+            RunsWhen = IsOutsideTransaction,
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -69,7 +73,7 @@ internal static class ServerCommands
             Summary = "Returns the cluster time as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => WriteTime(writer, call.Server.Node.ClusterNow),
             // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
-            RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
+            RunsWhen = IsOutsideTransaction,
             Run = call => Task.FromResult(call.Spec.Plan!(call)),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly)
@@ -112,6 +116,8 @@ internal static class ServerCommands
         return writer => writer.Integer(count);
     }
 
+    private static bool IsOutsideTransaction(CommandCall call) => !call.IsInScript && call.Session.Transaction is null;
+
     private static ResponseWriter Config(CommandCall call)
     {
         if (call.Is(1, "GET") && call.Count > 2)
@@ -120,17 +126,23 @@ internal static class ServerCommands
             return
                 call.Arguments.Skip(2).Chunk(2).Select(ValidateConfigSet).FirstOrDefault(error => error is not null)
                     is { } refusal
-                ? Fail(refusal)
+                ? Fail(refusal.Report(call))
                 : writer => writer.Ok();
-        return call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT") ? Fail(SettingsAreFixed) : Subcommands.HandleUnmatched(call);
+        return Subcommands.HandleUnmatched(call);
     }
 
-    // Returns the error for a CONFIG SET parameter and value, or null if they are accepted. Accepted values have no effect.
-    private static string? ValidateConfigSet(byte[][] pair) =>
+    // Returns the refusal of a CONFIG SET parameter and value, or null if they are accepted. Accepted values have no effect.
+    private static CommandRefusal? ValidateConfigSet(byte[][] pair) =>
         RedisEncodings.Thresholds.Any(threshold => CommandCall.Is(pair[0], threshold.Name)) ? null
-        : !CommandCall.Is(pair[0], "notify-keyspace-events") ? SettingsAreFixed
+        : !CommandCall.Is(pair[0], "notify-keyspace-events") ? RefuseConfigSet(pair[0], SettingsAreFixed)
         : KeyEvents.AreClassesSupported(pair[1]) ? null
-        : $"ERR notify-keyspace-events cannot be '{RespErrors.Excerpt(pair[1])}'. The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A.";
+        : RefuseConfigSet(
+            pair[0],
+            $"The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
+        );
+
+    private static CommandRefusal RefuseConfigSet(byte[] parameter, string advice) =>
+        new("CONFIG SET", $"ERR CONFIG SET failed (possibly related to argument '{RespErrors.Excerpt(parameter)}') -", advice);
 
     private static ResponseWriter ConfigGet(CommandCall call)
     {
@@ -168,6 +180,8 @@ internal static class ServerCommands
             ("replica-read-only", "no"),
             ("save", ""),
             ("slave-read-only", "no"),
+            ("slowlog-log-slower-than", "-1"),
+            ("slowlog-max-len", "0"),
             ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
             ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
             .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),

@@ -1,0 +1,48 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+[Collection(nameof(ScriptServers))]
+public sealed class ServerProbeTests(ScriptServerFixture fixture)
+{
+    [Fact]
+    public async Task Wait_reports_only_the_copies_that_a_quorum_guarantees()
+    {
+        await using var client = await fixture.ConnectAsync();
+        Assert.Equal([":0", ":1", ":1"], await client.PipelineAsync(["WAIT", "0", "0"], ["WAIT", "1", "0"], ["WAIT", "2", "0"]));
+        Assert.Equal(1, new Votes([1, 1, 3]).GetMinQuorumSize());
+        Assert.Equal(2, new Votes([2, 1, 1, 1]).GetMinQuorumSize());
+    }
+
+    [Fact]
+    public async Task WaitAof_reports_no_synced_copy_for_a_store_in_memory()
+    {
+        await using var client = await fixture.ConnectAsync();
+        Assert.Equal("[:0, :0]", await client.ExecuteAsync("WAITAOF", "0", "1", "0"));
+        Assert.Matches("^-ERR WAITAOF cannot be used", await client.ExecuteAsync("WAITAOF", "1", "0", "0"));
+    }
+
+    [Theory]
+    [InlineData("boss", "[1-9]")]
+    [InlineData("app", "0")]
+    public async Task Info_has_the_fields_of_monitors_and_hides_the_same_totals_in_a_script(string user, string input)
+    {
+        await using var client = await fixture.ConnectAsync(user);
+        var expected = $"run_id:[0-9a-f]{{40}}.*used_memory_peak_human:[0-9.]+M.*total_net_input_bytes:{input}.*role:master";
+        Assert.Matches(expected, await client.ExecuteAsync("INFO"));
+        Assert.Matches(expected, await client.EvalAsync("return redis.call('INFO')"));
+    }
+
+    [Fact]
+    public void Command_rate_covers_only_the_time_between_the_last_two_samples()
+    {
+        var counters = new RespCounters();
+        counters.CountCommands(500);
+        counters.Sample(uptimeMs: 1000);
+        counters.CountCommands(60);
+        counters.Sample(uptimeMs: 3000);
+        Assert.Equal(30, counters.CommandsPerSecond);
+    }
+}
