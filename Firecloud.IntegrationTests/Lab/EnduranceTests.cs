@@ -68,6 +68,29 @@ public class EnduranceTests
     }
 
     [Fact]
+    public void Stream_checker_accepts_an_older_ID_or_a_repeated_delivery_only_from_a_concurrent_command()
+    {
+        var checker = new StreamChecker();
+        var concurrent = checker.Progress;
+        var first = checker.Jobs.BeginPush();
+        var second = checker.Jobs.BeginPush();
+        Assert.Null(checker.EndAdd(concurrent, second, Outcome.Done, "1-10"));
+        Assert.Null(checker.EndAdd(concurrent, first, Outcome.Done, "1-9"));
+        Assert.NotNull(checker.EndAdd(checker.Progress, first, Outcome.Done, "1-9"));
+
+        Assert.Null(checker.Deliver(checker.Progress, first, "1-9", isNew: true));
+        Assert.Null(checker.Deliver(checker.Progress, first, "1-9", isNew: false));
+        Assert.NotNull(checker.Deliver(checker.Progress, first, "1-9", isNew: true));
+        Assert.NotNull(checker.Deliver(checker.Progress, second, "1-9", isNew: false));
+        Assert.NotNull(checker.Deliver(checker.Progress, first, "2-0", isNew: true));
+
+        checker.Acknowledge("1-9");
+        Assert.Null(checker.Deliver(concurrent, first, "1-9", isNew: false));
+        Assert.NotNull(checker.Deliver(checker.Progress, first, "1-9", isNew: false));
+        Assert.Equal(1, checker.Jobs.Waiting);
+    }
+
+    [Fact]
     public void Lock_checker_detects_concurrent_holders_and_a_reused_fencing_token()
     {
         using var lost = new CancellationTokenSource();

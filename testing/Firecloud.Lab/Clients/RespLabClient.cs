@@ -34,6 +34,20 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
     public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>
         RunAsync(async execute => ToLabResult(operation, await execute(ToCommand(operation))), timeout);
 
+    /// <summary>Runs one command. The reply is null unless the command has succeeded.</summary>
+    public async Task<(LabResult Result, RespReply? Reply)> ExecuteAsync(string[] command, TimeSpan timeout)
+    {
+        RespReply? reply = null;
+        var result = await RunAsync(SendAsync, timeout);
+        return (result, result.Error is null ? reply : null);
+
+        async Task<LabResult> SendAsync(Execute execute)
+        {
+            reply = await execute(command);
+            return reply.IsError ? ToFailure(reply) : LabResult.Done(Response.Written());
+        }
+    }
+
     /// <summary>Runs a sequence of commands on one connection. The timeout applies to the whole sequence.</summary>
     public async Task<LabResult> RunAsync(Func<Execute, Task<LabResult>> commands, TimeSpan timeout)
     {

@@ -17,7 +17,6 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
     public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(8);
 
     private static readonly TimeSpan ErrorBackoff = TimeSpan.FromMilliseconds(500);
-    private static readonly LabResult Done = LabResult.Done(Response.Written());
 
     private readonly List<(string Workload, double Ms)> _latencies = [];
 
@@ -111,14 +110,15 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
         public async Task<(Outcome Outcome, RespReply? Reply)> ExecuteAsync(params string[] command)
         {
             RespReply? reply = null;
-            var result = await load.RunAsync(workload, node, SendAsync, isTimed: command[0] != "BLMOVE");
-            return (result.Response.Outcome, result.Error is null ? reply : null);
+            var isBlocking = command[0] == "BLMOVE" || command.Contains("BLOCK");
+            var recorded = await load.RunAsync(workload, node, SendAsync, isTimed: !isBlocking);
+            return (recorded.Response.Outcome, reply);
 
-            Task<LabResult> SendAsync() =>
-                ((RespLabClient)inner).RunAsync(
-                    async execute => (reply = await execute(command)).IsError ? RespLabClient.ToFailure(reply) : Done,
-                    Timeout
-                );
+            async Task<LabResult> SendAsync()
+            {
+                (var result, reply) = await ((RespLabClient)inner).ExecuteAsync(command, Timeout);
+                return result;
+            }
         }
 
         public ValueTask DisposeAsync() => node is null ? ValueTask.CompletedTask : inner.DisposeAsync();

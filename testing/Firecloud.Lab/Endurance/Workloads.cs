@@ -22,12 +22,14 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     private const string Watches = "watches";
     private const string Transfers = "transfers";
     private const string Jobs = "jobs";
+    private const string Streams = "streams";
     private const string Locks = "locks";
     private const string Connections = "connections";
     private const string Backups = "backups";
 
     private const int Accounts = 32;
     private const int SessionsPerClient = 64;
+    private const int StreamProducers = 2;
     private const string AccountPrefix = Prefix + "account/";
     private const string JobList = Prefix + "jobs";
 
@@ -47,11 +49,15 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
 
     // The number of results that each checker has examined. A checker without results fails the run.
     private readonly Dictionary<string, long> _checked = (
-        (string[])[Data, Sessions, Registers, Watches, Jobs, Locks, Connections, Backups]
+        (string[])[Data, Sessions, Registers, Watches, Jobs, Streams, Locks, Connections, Backups]
     ).ToDictionary(name => name, _ => 0L);
+
+    private StreamWorkload Events => field ??= new StreamWorkload(Prefix + "events", violation => Check(Streams, violation));
 
     public async Task PreloadAsync()
     {
+        await using (var client = load.CreateClient(Streams, 0))
+            await Events.CreateGroupAsync(client.ExecuteAsync);
         await _bulk.PutManyAsync(AccountKeys.ToDictionary(key => key, _ => BankChecker.Format(BankChecker.InitialBalance)));
         await Parallel.ForEachAsync(Enumerable.Range(0, keys).Chunk(1000), load.End, async (chunk, stop) =>
             await _bulk.PutManyAsync(chunk.ToDictionary(DataSetChecker.GetKey, key => DataSetChecker.GetValue(key, 0)), stop)
@@ -61,7 +67,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     /// <summary>Runs all workloads until the load ends.</summary>
     public Task RunAsync(TimeSpan backupInterval) =>
         Task.WhenAll(
-            Start(Data, Clients, percent: 54, AccessDataAsync),
+            Start(Data, Clients, percent: 50, AccessDataAsync),
             Start(Sessions, Members, percent: 20, UseSessionsAsync),
             Start(Registers, 1, percent: 12, (_, interval, random) => CheckRegistersAsync(interval * Clients, random)),
             Start(Watches, 1, percent: 5, (_, interval, random) => CheckWatchesAsync(interval, random)),
@@ -69,6 +75,8 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             Start(Transfers, Clients, percent: 3, TransferAsync),
             Start(Jobs, 2, percent: 1, (index, interval, _) => PushJobsAsync(3 * index, interval)),
             Start(Jobs, 2, percent: 2, (index, interval, _) => RunJobsAsync(1 + index, interval)),
+            Start(Streams, StreamProducers, percent: 2, (index, interval, _) => ProduceEventsAsync(2 * index, interval)),
+            Start(Streams, 2, percent: 2, (index, interval, _) => ConsumeEventsAsync(index, interval)),
             Start(Locks, 3, percent: 1, (_, interval, random) => load.RepeatAsync(Locks, interval, () => HoldLockAsync(random))),
             Start(Connections, 1, percent: 1, (_, interval, random) =>
                 load.RepeatAsync(Connections, interval, () => ConnectAsync(random))
@@ -76,12 +84,13 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             TakeBackupsAsync(backupInterval)
         );
 
-    /// <summary>Checks the whole data set, the accounts and the queue after the load has ended.</summary>
+    /// <summary>Checks the whole data set, the accounts, the queue and the stream after the load has ended.</summary>
     public async Task CheckFinalStateAsync()
     {
         var entries = _bulk.EntriesAsync(KeyRange.Prefix(DataSetChecker.Prefix));
         Check(Data, await _data.CheckScanAsync(entries.Select(entry => (entry.Key.Text, entry.Value.Text))), count: 0);
         Check(Jobs, _queue.CheckDelivered(DateTime.UtcNow), count: 0);
+        Check(Streams, Events.Checker.Jobs.CheckDelivered(DateTime.UtcNow), count: 0);
         await LabBank.CheckFinalStateAsync(_bulk, _bank, AccountKeys, [.. Enumerable.Range(0, Clients).Select(GetCounter)]);
         foreach (var name in _checked.Where(c => c.Value == 0).Select(c => c.Key).Concat(_bank.KindsWithoutSuccess))
             load.Log.Add(EventKind.Failure, name, "No result was checked.");
@@ -94,6 +103,14 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     }
 
     private static string GetCounter(int client) => $"{Prefix}counter/{client}";
+
+    // The minimum duration covers the jobs whose producers are still waiting for a response when the load ends.
+    private static async Task DrainAsync(QueueChecker queue, Func<Task> work)
+    {
+        var clock = Stopwatch.StartNew();
+        while (clock.Elapsed < TimeSpan.FromSeconds(2) || (queue.Waiting > 0 && clock.Elapsed < Window))
+            await work();
+    }
 
     private Task<bool[]> Start(string name, int clients, double percent, Func<int, TimeSpan, Random, Task> run) =>
         Task.WhenAll(
@@ -275,8 +292,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
         // The workers pause for part of each minute, so that the queue is sometimes long and sometimes empty. A paused
         // worker disconnects, because it would otherwise notice a restart of its node only after the fault has ended.
         await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? client.DisposeAsync().AsTask() : WorkAsync());
-        for (clock.Restart(); clock.Elapsed < TimeSpan.FromSeconds(2) || (_queue.Waiting > 0 && clock.Elapsed < Window); )
-            await WorkAsync();
+        await DrainAsync(_queue, WorkAsync);
 
         async Task WorkAsync()
         {
@@ -292,6 +308,26 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
                     delivered.Remove(job);
             }
         }
+    }
+
+    private async Task ProduceEventsAsync(int node, TimeSpan interval)
+    {
+        await using var client = load.CreateClient(Streams, node);
+        var maxLength = StreamProducers * (int)(2 * MaxDelay / interval);
+        await load.RepeatAsync(Streams, interval, async () =>
+        {
+            await Events.ProduceAsync(client.ExecuteAsync, maxLength);
+            Check(Streams, Events.Checker.Jobs.CheckDelivered(DateTime.UtcNow - MaxDelay), count: 0);
+        });
+    }
+
+    private async Task ConsumeEventsAsync(int node, TimeSpan interval)
+    {
+        await using var client = load.CreateClient(Streams, node);
+        await load.RepeatAsync(Streams, interval, ConsumeAsync);
+        await DrainAsync(Events.Checker.Jobs, ConsumeAsync);
+
+        Task ConsumeAsync() => Events.ConsumeAsync(client.ExecuteAsync, $"consumer-{node}");
     }
 
     private Task<bool> HoldLockAsync(Random random) => load.CallAsync(Locks, async () =>
