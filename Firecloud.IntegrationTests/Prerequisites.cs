@@ -12,6 +12,7 @@ internal enum Needs
 {
     Celery,
     Chromium,
+    CondaPython,
     Containers,
     DeploymentTools,
     Fonts,
@@ -25,10 +26,10 @@ internal enum Needs
     Node,
     NpmPackages,
     OpenSsl,
+    PhpPackages,
     Promtool,
     Python,
     PythonRedis,
-    PythonRedisCluster,
     Redis,
     Script,
     Setsid,
@@ -59,6 +60,9 @@ internal static class Prerequisites
     /// <summary>The path of the system Python interpreter, which can import the Python packages that Debian installs.</summary>
     public const string SystemPython = "/usr/bin/python3";
 
+    /// <summary>The path of the Python interpreter that <c>scripts/test.sh</c> installs with packages from conda-forge.</summary>
+    public static readonly string CondaPython = Path.Combine(Command.Root, ".firecloud/python/bin/python");
+
     /// <summary>The directory of the client scripts and their npm packages.</summary>
     public static readonly string ClientsDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
 
@@ -73,6 +77,7 @@ internal static class Prerequisites
         {
             Needs.Celery => Find("python3") ?? Run(SystemPython, "-I", "-c", "import celery, redis"),
             Needs.Chromium => Find("chromium"),
+            Needs.CondaPython => CheckCondaPython(),
             Needs.Containers => CheckContainers(),
             Needs.DeploymentTools => Find("tar", "gzip", "getent", "useradd", "curl", "cmp", "nsenter", "setsid", "/bin/kill"),
             Needs.Fonts => CheckFonts(),
@@ -86,10 +91,10 @@ internal static class Prerequisites
             Needs.Node => Find("node"),
             Needs.NpmPackages => Find("node", "npm") ?? RestoreNpmPackages(),
             Needs.OpenSsl => Find("openssl"),
+            Needs.PhpPackages => Find("php") ?? CheckPhpPackages(),
             Needs.Promtool => Find("promtool"),
             Needs.Python => Find("python3"),
             Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
-            Needs.PythonRedisCluster => Find("python3") ?? CheckPythonRedisVersion(),
             Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
             Needs.Script => CheckLinux() ?? Find("script"),
             Needs.Setsid => Find("setsid"),
@@ -108,9 +113,14 @@ internal static class Prerequisites
     // Debian's gcc package only recommends the headers of the C library.
     private static string? CheckCHeaders() => Run("gcc", "-fsyntax-only", "-include", "stdio.h", "-x", "c", "/dev/null");
 
-    // In cluster mode, the redis-py 4.3 of Debian 12 cannot reload the topology while its first startup node is down.
-    private static string? CheckPythonRedisVersion() =>
-        Run(SystemPython, "-c", "import redis; assert redis.VERSION >= (5,), 'Add redis-py 5 or later to PYTHONPATH.'");
+    private static string? CheckCondaPython() =>
+        File.Exists(CondaPython)
+            ? null
+            : "The Python environment is missing. Run `scripts/test.sh --soak --install` to create it.";
+
+    private static string? CheckPhpPackages() =>
+        Run("php", "-r", "new Redis(); require 'Illuminate/autoload.php';")
+        ?? Run("php", "-r", "require 'Symfony/Component/Messenger/Bridge/Redis/autoload.php';");
 
     // In an unprivileged container, even root cannot mount a file system.
     private static string? CheckMount()

@@ -15,7 +15,7 @@ privileges are skipped and listed if these are missing.
 
   --all        also run the analyzers, the formatting check and the extended tests
   --soak       run only the long soak tests
-  --install    install the missing programs first; this requires root, and micromamba for Helm
+  --install    install the missing programs first; this requires root, and micromamba for Helm and Python packages
   --no-skips   count every skipped test as a failure
 
 If FIRECLOUD_TEST_RESULTS names a directory, the result files are kept there.
@@ -121,6 +121,9 @@ TABLE
         [[ -x /usr/sbin/haproxy ]] || print_line haproxy
         command -v etcd > /dev/null || print_line etcd-server
         command -v sidekiq > /dev/null || print_line ruby-sidekiq
+        php -r "new Redis();" &> /dev/null || print_line "php-cli php-redis"
+        [[ -f /usr/share/php/Illuminate/autoload.php ]] || print_line php-laravel-framework
+        [[ -d /usr/share/php/Symfony/Component/Messenger/Bridge/Redis ]] || print_line php-symfony-redis-messenger
     fi
 }
 
@@ -139,6 +142,13 @@ install_packages() {
     print_line "These Debian packages could not be installed, so the tests that need them will be skipped: ${packages[*]}"
 }
 
+# install_from_conda DIRECTORY PACKAGE...
+install_from_conda() {
+    micromamba create -q -y -p "$1" -c conda-forge "${@:2}" < /dev/null > "$results/conda" 2>&1 && return
+    tail -n 3 "$results/conda"
+    print_line "micromamba could not install these packages, so the tests that need them will be skipped: ${*:2}"
+}
+
 # Debian has no packages of Helm and of the Kubernetes servers, so they come from conda-forge.
 install_kubernetes_tools() {
     local packages=()
@@ -147,9 +157,14 @@ install_kubernetes_tools() {
         packages+=(kubernetes-helm kubernetes-server kubernetes-client)
     fi
     if ((${#packages[@]} == 0)); then return; fi
-    micromamba create -q -y -p "$tools" -c conda-forge "${packages[@]}" < /dev/null > "$results/conda" 2>&1 && return
-    tail -n 3 "$results/conda"
-    print_line "micromamba could not install ${packages[*]}, so the tests of the Helm chart will be skipped."
+    install_from_conda "$tools" "${packages[@]}"
+}
+
+# Debian's versions of these libraries are too old.
+install_python_packages() {
+    local prefix="$root/.firecloud/python" packages=(django-redis redis-py rq)
+    if "$prefix/bin/python" -I -c "import django_redis, redis, rq" 2> /dev/null; then return; fi
+    install_from_conda "$prefix" "${packages[@]}"
 }
 
 # The C library is not part of the solution, so the solution build does not download its compiler.
@@ -248,6 +263,7 @@ export PATH="$PATH:$tools/bin"
 if [[ -n "$install" ]]; then
     install_packages
     install_kubernetes_tools
+    if [[ "$suite" == soak ]]; then install_python_packages; fi
 fi &
 installer=$!
 step "Build"

@@ -30,7 +30,7 @@ public sealed class ClusterClientTests(ITestOutputHelper output) : IAsyncLifetim
 
     public Task DisposeAsync() => Task.WhenAll(_clients.Values.Select(client => client.DisposeAsync().AsTask()));
 
-    [ConditionalFact(Needs.PythonRedisCluster, Needs.NpmPackages)]
+    [ConditionalFact(Needs.CondaPython, Needs.NpmPackages)]
     public async Task Libraries_keep_working_while_a_cell_is_added_and_removed_and_each_master_is_killed()
     {
         using var pki = new TestPki();

@@ -46,6 +46,8 @@ internal sealed class DefaultClient : IAsyncDisposable
         client._library = library switch
         {
             "StackExchange.Redis" => await client.StartStackExchangeAsync(target),
+            // In cluster mode, the redis-py 4.3 of Debian 12 cannot reload the topology while its first startup node is down.
+            "redis-py" when target.IsCluster => StartScript(Prerequisites.CondaPython, "defaults.py"),
             "redis-py" => StartScript(Prerequisites.SystemPython, "defaults.py"),
             "redis-rb" => StartScript("ruby", "defaults.rb"),
             _ => StartScript("node", "defaults.mjs"),

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Clusters;
@@ -56,6 +57,14 @@ internal sealed class SentinelDeployment : IAsyncDisposable
 
     /// <inheritdoc cref="ClientFailoverTests.InjectAsync"/>
     public Task InjectAsync(string fault) => ClientFailoverTests.InjectAsync(fault, _network, _cluster?.Node(0) ?? _redis[0]);
+
+    /// <summary>Ends a partition or a blackout.</summary>
+    public Task HealAsync() =>
+        LabSlot.ConfigureAsync(_network.Slot.InNamespace(0, "iptables-restore", "-w", "5"), "*filter\nCOMMIT\n");
+
+    /// <summary>Creates a client that stays with one Firecloud node.</summary>
+    public RespLabClient CreateClient(int node) =>
+        new(_network.Address(node), FirecloudStore.RespPort) { Tls = _pki.CreateClientOptions(), Login = ("app", Password) };
 
     /// <summary>Runs a planned failover of Redis, and waits until the previous master is a replica.</summary>
     public async Task FailOverRedisAsync()

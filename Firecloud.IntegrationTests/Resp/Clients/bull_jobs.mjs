@@ -1,6 +1,7 @@
 // Usage: node bull_jobs.mjs PORT (work FILE | enqueue COUNT | measure SECONDS). JobQueueTests and QueuesBench run this script.
 import { appendFileSync } from 'node:fs';
 import Queue from 'bull';
+import { measureJobRate } from './job_rate.mjs';
 
 const [port, role, argument] = process.argv.slice(2);
 const queue = new Queue('jobs', { redis: { host: '127.0.0.1', port: Number(port) } });
@@ -9,22 +10,8 @@ if (role === 'work') {
   queue.on('error', (error) => console.error(error.message));
   queue.process(8, async (job) => appendFileSync(argument, `${job.data.number}\n`));
 } else if (role === 'measure') {
-  // A new job replaces each completed one, so that 64 jobs are in the queue until the time is up.
   const add = () => queue.add({}, { removeOnComplete: true });
-  await Promise.all(Array.from({ length: 64 }, add));
-  const start = performance.now();
-  let [added, completed] = [64, 0];
-  await new Promise((resolve, reject) => {
-    queue.on('error', reject).on('completed', () => {
-      if (performance.now() - start < 1000 * Number(argument)) {
-        added++;
-        add().catch(reject);
-      }
-      if (++completed === added) resolve();
-    });
-    queue.process(8, async () => {});
-  });
-  console.log((1000 * completed) / (performance.now() - start));
+  console.log(await measureJobRate(Number(argument), add, queue, () => queue.process(8, async () => {})));
   await queue.close();
 } else {
   const last = Number(argument);

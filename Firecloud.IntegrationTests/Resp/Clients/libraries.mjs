@@ -30,6 +30,40 @@ async function assertExclusive(instances, acquire) {
 }
 
 const checks = {
+  async bullmq() {
+    const { FlowProducer, Queue, QueueEvents, Worker } = await import('bullmq');
+    const at = (node) => ({ connection: { host: '127.0.0.1', port: Number(ports[node]) } });
+    const paint = async (job) => {
+      if (job.attemptsMade < job.data.failures) throw new Error('out of paint');
+      await job.updateProgress(50);
+      return job.data.color ?? Object.values(await job.getChildrenValues()).sort();
+    };
+    const queue = new Queue('paint', at(0));
+    // By default, the listener would miss the events that precede its first read.
+    const events = new QueueEvents('paint', { ...at(1), lastEventId: '0' });
+    const flows = new FlowProducer(at(2));
+    const worker = new Worker('paint', paint, at(3));
+    const parts = [worker, flows, events, queue];
+    const errors = [];
+    for (const part of parts) part.on('error', (error) => errors.push(error));
+    const progressed = once(events, 'progress');
+    const run = async (data, options) => (await queue.add('car', data, options)).waitUntilFinished(events);
+
+    assert.equal(await run({ color: 'blue' }), 'blue');
+    assert.deepEqual((await progressed)[0], { jobId: '1', data: 50 });
+    assert.equal(await run({ color: 'red' }, { delay: 50, priority: 1 }), 'red');
+    assert.equal(await run({ color: 'green', failures: 1 }, { attempts: 2 }), 'green');
+    await assert.rejects(run({ failures: 1 }), /out of paint/);
+    const children = ['black', 'white'].map((color) => ({ name: 'panel', queueName: 'paint', data: { color } }));
+    const { job: parent } = await flows.add({ name: 'car', queueName: 'paint', data: {}, children });
+    assert.deepEqual(await parent.waitUntilFinished(events), ['black', 'white']);
+    assert.deepEqual(await queue.getJobCounts('completed', 'failed', 'active'), { completed: 6, failed: 1, active: 0 });
+    await queue.obliterate();
+    assert.equal(await queue.getJob('1'), undefined);
+    assert.deepEqual(errors, []);
+    for (const part of parts) await part.close();
+  },
+
   async 'rate-limiter-flexible'() {
     const { RateLimiterRedis, RateLimiterRes } = await import('rate-limiter-flexible');
     const { createClient } = await import('redis');

@@ -13,7 +13,14 @@ public sealed class NpmPackagesTests(SharedRedisServers servers)
     [OnFirecloud("rate-limit-redis"), OnRedis("rate-limit-redis")]
     [OnFirecloud("redlock"), OnRedis("redlock")]
     [OnFirecloud("redis-semaphore"), OnRedis("redis-semaphore")]
-    public async Task Npm_package_enforces_its_limit_when_clients_on_all_nodes_compete(string server, string package)
+    public Task Npm_package_enforces_its_limit_when_clients_on_all_nodes_compete(string server, string package) =>
+        CheckAsync(server, package);
+
+    [ConditionalTheory(Needs.NpmPackages), OnFirecloud, OnRedis]
+    public Task BullMQ_runs_delayed_retried_and_dependent_jobs_and_reports_their_events(string server) =>
+        CheckAsync(server, "bullmq");
+
+    private async Task CheckAsync(string server, string package)
     {
         var redis = await servers.GetAsync(server);
         var script = Path.Combine(Prerequisites.ClientsDirectory, "libraries.mjs");
