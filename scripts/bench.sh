@@ -16,8 +16,8 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   abuse             measure a second user's latency under each known attack
   persistence       compare the Akka.Persistence journal with PostgreSQL
 
-Other suites: overload, latency, transactions, growth, ranges, scripts, collections, queues, cells, watch, locks, telemetry, idle,
-loss, transport, store.
+Other suites: overload, latency, transactions, growth, ranges, scripts, collections, queues, streams, cells, watch, locks,
+telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
 }
@@ -33,6 +33,7 @@ case "${1:-}" in
         publish transactions --rounds 5 --max-warm 60
         publish collections --rounds 5 --seconds 3 --warm 45
         publish queues --max-warm 60
+        publish streams
         publish persistence --rounds 5 --seconds 2 --warm 25
         publish cells
         publish bulk --ttl-seconds 0

@@ -30,6 +30,7 @@ Suite[] suites =
     ScriptsBench.Suite,
     CollectionsBench.Suite,
     QueuesBench.Suite,
+    StreamsBench.Suite,
     PersistenceBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
