@@ -252,7 +252,7 @@ public sealed class BackupFileTests : IDisposable
     [InlineData(ValueKind.Hash, "not a valid hash")]
     [InlineData(ValueKind.Set, "not a valid set")]
     [InlineData(ValueKind.SortedSet, "not a valid zset")]
-    [InlineData((ValueKind)8, "Value type 8")]
+    [InlineData((ValueKind)200, "Value type 200")]
     internal void Verify_rejects_a_value_that_does_not_match_its_type(ValueKind kind, string message)
     {
         var bytes = File.ReadAllBytes(WriteBackup([GoldenHash with { Value = [1], ValueKind = kind }]));

@@ -78,7 +78,7 @@ public sealed class FullStorageTests
             Assert.Matches("^-DISKFULL ", await client.ExecuteAsync(command.Split(' ')));
     }
 
-    [Fact, Trait("Category", "Extended")]
+    [Fact, Trait("Category", "Soak")]
     public async Task Full_cluster_refuses_new_consumers_when_they_have_spent_the_budget()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Settings, [1]);
@@ -86,9 +86,10 @@ public sealed class FullStorageTests
         await client.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0", "MKSTREAM");
         await FillAsync(cluster);
 
+        const string AddConsumers = "for i = 1, 200 do redis.call('XGROUP', 'CREATECONSUMER', KEYS[1], 'g', i .. ARGV[1]) end";
         var reply = "";
         for (var i = 0; i < 200 && !reply.StartsWith("-DISKFULL", StringComparison.Ordinal); i++)
-            reply = await client.ExecuteAsync("XGROUP", "CREATECONSUMER", "s", "g", $"{i}".PadRight(100_000));
+            reply = await client.ExecuteAsync("EVAL", AddConsumers, "1", "s", $"{i}".PadLeft(500));
 
         Assert.Matches("^-DISKFULL ", reply);
         Assert.Equal(":1", await client.ExecuteAsync("DEL", "s"));
