@@ -447,7 +447,7 @@ internal sealed class NodeMetrics : IDisposable
         }
     }
 
-    // One series always exists, so that a node without refusals can be told from a node that is not scraped.
+    // One series always exists, so that the metric is exported before the first refusal.
     private static IEnumerable<Measurement<long>> MeasureRefusedCommands(NodeStatus status) =>
         status
             .RefusedCommands.UnionBy([new(RefusedCommands.Unknown, 0, 0, "")], refused => refused.Command)
