@@ -27,6 +27,7 @@ internal static partial class AbusiveCommands
         ["hash"] = ["HSET", "hash", .. Enumerable.Range(0, 1000).SelectMany(i => new[] { $"{LargeValue[..1000]}{i}", "1" })],
         ["set"] = ["SADD", "set", .. Enumerable.Range(0, 4000).Select(i => $"{LargeValue[..40]}{i}")],
         ["list"] = ["RPUSH", "list", .. Enumerable.Range(0, 4000).Select(i => $"{LargeValue[..40]}{i}")],
+        ["stream"] = ["XADD", "stream", "1", .. Enumerable.Repeat(LargeValue[..40], 4000)],
         ["sorted-set"] =
         [
             "ZADD",
@@ -55,7 +56,7 @@ internal static partial class AbusiveCommands
             .. spec.Subcommands.Select(name => new[] { spec.Name, name }),
         ];
         string[] keys =
-            spec.Group is "list" or "set" or "sorted-set" ? [spec.Group]
+            spec.Group is "list" or "set" or "sorted-set" or "stream" ? [spec.Group]
             : spec.Name is "SORT" or "SORT_RO" ? ["list"]
             : spec.Keys.First == 0 ? [""]
             : ["small", "large", "hash"];

@@ -11,7 +11,7 @@ public sealed class RandomCollectionTests
     private const int CommandsPerPipeline = 10;
 
     // The small value limit makes collections span many B-tree pages, because the page size is a quarter of that limit.
-    private const string Settings = "firecloud { limits.value = 512, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
+    internal const string Settings = "firecloud { limits.value = 512, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
 
     // Maps each lower-case placeholder in a command template to its possible values. All members of the sorted set "l" have the
     // same score, because Redis defines lexicographic ranges only for such sets.
@@ -84,7 +84,7 @@ public sealed class RandomCollectionTests
         ("l", "ZADD", " 0 m", "ZRANGE @ 0 -1"),
     ];
 
-    private enum Mode
+    internal enum Mode
     {
         Plain,
         Pipeline,
@@ -178,7 +178,7 @@ public sealed class RandomCollectionTests
                 deepKinds.Add(stored.ValueKind);
         }
         if (size > 0)
-            Assert.Equal(Enum.GetValues<ValueKind>().Where(ValueKinds.IsTree), deepKinds.Order());
+            Assert.Equal(Enum.GetValues<ValueKind>().Where(ValueKinds.IsTree).Except([ValueKind.Stream]), deepKinds.Order());
 
         string Choose(string word) =>
             word == "m" && size > 0 && random.Next(4) > 0 && random.Next(size) is var number
@@ -199,7 +199,7 @@ public sealed class RandomCollectionTests
         }
     }
 
-    private static async Task<string[]> RunAsync(RespClient client, Mode mode, string[][] commands, CancellationToken token)
+    internal static async Task<string[]> RunAsync(RespClient client, Mode mode, string[][] commands, CancellationToken token)
     {
         // In script mode, only four keys are declared in KEYS, so that the test also covers access to undeclared keys.
         var sent = mode switch

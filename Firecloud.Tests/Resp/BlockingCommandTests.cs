@@ -137,8 +137,11 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     [InlineData("reader", "BLPOP @ 0")]
     [InlineData("app", "BLPOP @ secret 0")]
     [InlineData("app", "BLMOVE @ secret LEFT LEFT 0")]
+    [InlineData("reader", "XREADGROUP GROUP g c STREAMS @ >")]
+    [InlineData("app", "XREAD BLOCK 0 STREAMS @ secret 0 0")]
+    [InlineData("app", "XREADGROUP GROUP STREAMS @ STREAMS secret >")]
     [InlineData("app", "BZMPOP 0 2 @ secret MIN")]
-    public async Task Blocking_command_needs_the_right_to_write_all_keys(string user, string command) =>
+    public async Task Blocking_command_needs_rights_for_all_keys(string user, string command) =>
         Assert.Matches("^-NOPERM", await (await ConnectAsync(user)).ExecuteAsync(Bind(command).Split(' ')));
 
     [Fact]
@@ -255,6 +258,75 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         var client = await BlockAsync("BLPOP @ 0");
         await client.SendAsync(new byte[_server.Settings.MaxQueryBytes + 1]);
         Assert.Null(await client.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Every_blocked_XREAD_receives_the_next_entry_of_a_capped_stream()
+    {
+        await ProduceAsync("XADD @ 1 f old");
+        var readers = await BlockReadersAsync(3, "XREAD BLOCK 0 STREAMS @2 @ $ $");
+        await ProduceAsync("XADD @ MAXLEN 1 2 f v");
+        foreach (var reader in readers)
+            Assert.Equal(FormatEntry(2), await reader.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Entry_wakes_only_the_oldest_consumer_of_each_group_and_a_burst_reaches_all_consumers()
+    {
+        await ProduceAsync("XGROUP CREATE @ g $ MKSTREAM");
+        await ProduceAsync("XGROUP CREATE @ other $");
+        var consumers = await BlockReadersAsync(12, "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS @ >");
+        var other = await BlockReadersAsync(1, "XREADGROUP GROUP other c COUNT 1 BLOCK 0 STREAMS @ >");
+        for (var id = 1; id <= 6; id++)
+        {
+            await ProduceAsync($"XADD @ {id} f v");
+            Assert.Equal(FormatEntry(id), await consumers[id - 1].ReadAsync());
+        }
+        Assert.Equal(FormatEntry(1), await other[0].ReadAsync());
+
+        int[] burst = [.. Enumerable.Range(10, 6)];
+        await _producer.PipelineAsync([.. burst.Select(id => Bind($"XADD @ {id} f v").Split(' '))]);
+        var responses = await Task.WhenAll(consumers[6..].Select(consumer => consumer.ReadAsync()));
+        Assert.Equal(burst.Select(FormatEntry), responses.Order(StringComparer.Ordinal));
+    }
+
+    [Theory]
+    [InlineData("DEL @", "^-NOGROUP")]
+    [InlineData("XGROUP DESTROY @ g", "^-NOGROUP")]
+    [InlineData("SET @ text", "^-WRONGTYPE")]
+    public async Task Loss_of_a_group_ends_the_wait_of_all_its_consumers(string command, string error)
+    {
+        await ProduceAsync("XGROUP CREATE @ g $ MKSTREAM");
+        var consumers = await BlockReadersAsync(3, "XREADGROUP GROUP g c BLOCK 0 STREAMS @ >");
+        await ProduceAsync(command);
+        foreach (var consumer in consumers)
+            Assert.Matches(error, await consumer.ReadAsync());
+    }
+
+    [Fact]
+    public async Task Consumer_that_times_out_or_disconnects_does_not_write_the_stream()
+    {
+        await ProduceAsync("XGROUP CREATE @ g $ MKSTREAM");
+        await ProduceAsync("WATCH @");
+        var consumers = await BlockReadersAsync(2, "XREADGROUP GROUP g c BLOCK 500 STREAMS @ >");
+        consumers[0].Socket.Shutdown(SocketShutdown.Send);
+        Assert.Matches("^-ERR XREADGROUP was stopped", await consumers[0].ReadAsync());
+        _time.Advance(TimeSpan.FromSeconds(1));
+        Assert.Equal("nil", await consumers[1].ReadAsync());
+        Assert.Equal("[:0]", (await _producer.PipelineAsync(["MULTI"], ["XLEN", _key], ["EXEC"]))[^1]);
+    }
+
+    private string FormatEntry(int id) => $"""[["{_key}", [["{id}-0", ["f", "v"]]]]]""";
+
+    // Waits for all clients except the producer, because a reader does not count as blocked while it checks its stream.
+    private async Task<List<RespTestClient>> BlockReadersAsync(int count, string command)
+    {
+        for (var i = 0; i < count; i++)
+        {
+            await (await ConnectAsync("app")).SendAsync(Encode(command));
+            await UntilBlockedAsync(_clients.Count - 1);
+        }
+        return _clients[^count..];
     }
 
     private string Bind(string text) => text.Replace("@", _key, StringComparison.Ordinal);

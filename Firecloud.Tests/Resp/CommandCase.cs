@@ -114,6 +114,7 @@ internal sealed partial class CommandCase(
                     {
                         "hash" => ["HGETALL", entry.Key],
                         "list" => ["LRANGE", entry.Key, "0", "-1"],
+                        "stream" => ["XRANGE", entry.Key, "-", "+"],
                         "set" => ["SMEMBERS", entry.Key],
                         "zset" => ["ZRANGE", entry.Key, "0", "-1", "WITHSCORES"],
                         _ => new[] { "GET", entry.Key },

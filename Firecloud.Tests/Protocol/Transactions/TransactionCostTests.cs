@@ -115,6 +115,33 @@ public sealed class TransactionCostTests
     }
 
     [Fact]
+    public async Task Stream_command_at_the_owner_takes_one_round_and_syncs_only_if_it_changes_the_stream()
+    {
+        await using var server = await InProcessCluster.StartWithRespAsync("", 1);
+        GetCoordinator(server.Node(0)) = new VirtualCoordinator(this, GetCoordinator(server.Node(0)));
+        await using var client = await server.ConnectAsync();
+        await client.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0", "MKSTREAM");
+        (string Command, long Syncs)[] steps =
+        [
+            ("XADD s 1 f v", 1),
+            ("XADD s MAXLEN ~ 5 * f v", 1),
+            ("XREAD BLOCK 0 STREAMS s 0", 0),
+            ("XREADGROUP GROUP g c COUNT 1 STREAMS s >", 1),
+            ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", 1),
+            ("XREADGROUP GROUP g idle STREAMS s >", 0),
+            ("XACK s g 1", 1),
+        ];
+
+        foreach (var (command, syncs) in steps)
+        {
+            _cluster.RunUntil(_cluster.NowMs + 1000);
+            var startMs = _cluster.NowMs;
+            Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
+            Assert.Equal((command, (1L, syncs)), (command, ToCounts(_cluster.NowMs - startMs)));
+        }
+    }
+
+    [Fact]
     public async Task Throttled_script_returns_its_lock_at_once_and_delays_only_the_next_transaction_of_its_connection()
     {
         await using var server = await InProcessCluster.StartWithRespAsync("", 1);

@@ -1,0 +1,83 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands.Streams;
+using Xunit;
+
+namespace Firecloud.Tests.Collections;
+
+public sealed class StreamTreeTests
+{
+    private static readonly byte[] Group = [1];
+    private static readonly byte[] BusyConsumer = [2];
+    private static readonly byte[] OtherConsumer = [255];
+
+    // Each of these operations has a small result in the stream of CreateStream.
+    private static readonly Action<ConsumerGroup>[] Operations =
+    [
+        group => Append(group.Stream),
+        group => group.Stream.GetRange(new(5, 0), StreamId.Max, 2, isDescending: true),
+        group => group.Stream.Remove([new(7, 0)]),
+        group => group.GetPending(OtherConsumer, default, StreamId.Max, long.MaxValue),
+        group => group.DeliverPending(OtherConsumer, default, long.MaxValue, 0),
+        group => group.DeliverNew(OtherConsumer, 2, needsAck: true, 0),
+        group => group.Acknowledge([new(9, 0)]),
+        group => group.GetConsumers(),
+        group => group.GetPendingBounds(),
+        group => new StreamCounter(group.Stream).GetLag(group.State),
+        group => new StreamClaim(OtherConsumer, 0).ClaimNext(group, new(5, 0), 4, 0),
+        group => group.RemoveConsumer(OtherConsumer),
+        group => group.Stream.RemoveFirst(group.Stream.Length / 2),
+        group => group.Destroy(),
+    ];
+
+    [Fact, Trait("Category", "Extended")]
+    public void Operation_with_a_small_result_reads_few_pages_of_a_stream_with_many_pending_entries()
+    {
+        var store = CreateStream(8000, 4096);
+        Assert.InRange(store.Root!.PageCount, 500, 2000);
+        Assert.All(Operations, operation =>
+        {
+            store.PageGets = 0;
+            Assert.Equal(ResultKind.Done, Run(store, operation).Kind);
+            Assert.InRange(store.PageGets, 0, 20);
+        });
+        Assert.Equal(1, store.Root.StateCount);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public void Corrupt_stream_pages_cause_refusals_instead_of_exceptions()
+    {
+        var random = new Random(1);
+        var store = CreateStream(20, 512);
+        var original = store.Values.ToList();
+        var pages = store.Values.Keys.Where(key => PageKeys.Contains(key.Span)).ToArray();
+        var refusals = 0;
+        for (var step = 0; step < 1000; step++)
+        {
+            original.ForEach(pair => store.Values[pair.Key] = ([.. pair.Value.Value!], pair.Value.Kind));
+            foreach (var page in random.GetItems(pages, 3).Select(key => store.Values[key].Value!))
+                page[random.Next(page.Length)] = (byte)random.Next(step % 2 == 0 ? 8 : 256);
+            refusals += random.GetItems(Operations, 4).Count(operation => Run(store, operation).Kind == ResultKind.Refused);
+        }
+        Assert.InRange(refusals, 100, 3500);
+    }
+
+    private static void Append(StreamTree stream) => stream.Append(StreamEntry.Create(new(stream.Metadata.LastId.TimeMs + 1, 0), [[1], [2]]));
+
+    private static OperationResult Run(GroupHarness store, Action<ConsumerGroup> operation) =>
+        store.Run(StreamOperations.CreateEdit(stream => Array.ForEach(stream.GetGroups(), operation)))[0];
+
+    private static GroupHarness CreateStream(int length, int maxValueBytes)
+    {
+        var store = new GroupHarness(maxValueBytes);
+        store.Run(StreamOperations.CreateEdit(stream => stream.AddGroup(new(Group, default, 0))));
+        Run(store, group =>
+        {
+            while (group.Stream.Length < length)
+                Append(group.Stream);
+            group.DeliverNew(BusyConsumer, length - 4, needsAck: true, 0);
+            group.DeliverNew(OtherConsumer, 2, needsAck: true, 0);
+        });
+        return store;
+    }
+}
