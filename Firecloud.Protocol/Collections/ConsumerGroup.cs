@@ -31,7 +31,10 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
 
     public (StreamConsumer Consumer, long PendingCount)[] GetConsumers()
     {
-        var consumers = Array.ConvertAll(stream.GetRecords(StreamRecords.GetPrefix(StreamTag.Consumer, Name)), StreamConsumer.Decode);
+        var consumers = Array.ConvertAll(
+            stream.GetRecords(StreamRecords.GetPrefix(StreamTag.Consumer, Name)),
+            StreamConsumer.Decode
+        );
         return [.. consumers.Zip(stream.CountRecords(consumers.Select(consumer => GetPendingPrefix(consumer.Name))))];
     }
 
@@ -104,14 +107,19 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
             return entries;
         var ids = Array.ConvertAll(entries, entry => entry.Id);
         SetState(ids.Aggregate(State, new StreamCounter(stream).Advance));
-        Assign(consumer, nowMs, needsAck ? Array.ConvertAll(ids, id => new StreamPendingEntry(Name, id, consumer, nowMs, 1)) : []);
+        Assign(
+            consumer,
+            nowMs,
+            needsAck ? Array.ConvertAll(ids, id => new StreamPendingEntry(Name, id, consumer, nowMs, 1)) : []
+        );
         return entries;
     }
 
     /// <summary>Delivers a consumer's pending entries again. Those that have been deleted have no fields.</summary>
     public StreamEntry[] DeliverPending(byte[] consumer, StreamId after, long count, long nowMs)
     {
-        var pending = after == StreamId.Max ? [] : GetPending(consumer, new(after.Value + 1), StreamId.Max, Math.Min(count, MaxDeliveries));
+        var pending =
+            after == StreamId.Max ? [] : GetPending(consumer, new(after.Value + 1), StreamId.Max, Math.Min(count, MaxDeliveries));
         var entries = stream.Find(pending.Select(each => each.Id));
         var delivered = pending
             .Where(each => entries.ContainsKey(each.Id))

@@ -45,7 +45,12 @@ internal sealed record StreamClaim(byte[] Consumer, long MinIdleMs)
     }
 
     /// <summary>Claims or drops the next pending entries. The returned cursor is 0-0 at the end.</summary>
-    public (StreamId Cursor, List<StreamEntry> Claimed, StreamId[] Deleted) ClaimNext(ConsumerGroup group, StreamId first, long count, long nowMs)
+    public (StreamId Cursor, List<StreamEntry> Claimed, StreamId[] Deleted) ClaimNext(
+        ConsumerGroup group,
+        StreamId first,
+        long count,
+        long nowMs
+    )
     {
         var maxCount = (int)Math.Min(count, ConsumerGroup.MaxDeliveries);
         var pending = group.GetPending(null, first, StreamId.Max, (maxCount * ScannedPerResult) + 1);

@@ -12,17 +12,23 @@ internal sealed class StreamCounter(StreamTree stream)
 
     /// <summary>Returns the state of a group after the delivery of its next entry.</summary>
     public StreamGroup Advance(StreamGroup group, StreamId id) =>
-        group with { LastId = id, EntriesRead = IsValidFrom(group, id) ? group.EntriesRead + 1 : CountAddedUpTo(id) };
+        group with
+        {
+            LastId = id,
+            EntriesRead = IsValidFrom(group, id) ? group.EntriesRead + 1 : CountAddedUpTo(id),
+        };
 
     /// <summary>Returns the number of entries that a group has yet to receive, or null if deletions make it unknown.</summary>
     public long? GetLag(StreamGroup group)
     {
-        var read = _metadata.EntriesAdded > 0 && IsValidFrom(group, group.LastId) ? group.EntriesRead : CountAddedUpTo(group.LastId);
+        var read =
+            _metadata.EntriesAdded > 0 && IsValidFrom(group, group.LastId) ? group.EntriesRead : CountAddedUpTo(group.LastId);
         return read == StreamGroup.UnknownCount ? null : _metadata.EntriesAdded - read;
     }
 
     private bool IsValidFrom(StreamGroup group, StreamId id) =>
-        group.EntriesRead != StreamGroup.UnknownCount && (stream.Length == 0 || id.Value > _metadata.MaxDeletedId.Value || !HasGaps());
+        group.EntriesRead != StreamGroup.UnknownCount
+        && (stream.Length == 0 || id.Value > _metadata.MaxDeletedId.Value || !HasGaps());
 
     private bool HasGaps() => _metadata.MaxDeletedId != default && _metadata.MaxDeletedId.Value >= FirstId;
 

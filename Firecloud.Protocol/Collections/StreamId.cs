@@ -52,5 +52,10 @@ internal readonly record struct StreamId(UInt128 Value)
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{TimeMs}-{Sequence}");
 
     private static bool TryParsePart(ReadOnlySpan<byte> text, out ulong value) =>
-        ulong.TryParse(text, NumberStyles.AllowLeadingSign | NumberStyles.AllowLeadingWhite, CultureInfo.InvariantCulture, out value);
+        ulong.TryParse(
+            text,
+            NumberStyles.AllowLeadingSign | NumberStyles.AllowLeadingWhite,
+            CultureInfo.InvariantCulture,
+            out value
+        );
 }

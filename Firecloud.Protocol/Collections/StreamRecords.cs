@@ -98,7 +98,10 @@ internal readonly record struct StreamMetadata(StreamId LastId, StreamId MaxDele
     }
 
     public CollectionMember Encode() =>
-        StreamRecords.Create(Key, [LastId.TimeMs, LastId.Sequence, MaxDeletedId.TimeMs, MaxDeletedId.Sequence, (ulong)EntriesAdded]);
+        StreamRecords.Create(
+            Key,
+            [LastId.TimeMs, LastId.Sequence, MaxDeletedId.TimeMs, MaxDeletedId.Sequence, (ulong)EntriesAdded]
+        );
 }
 
 /// <summary>A consumer group.</summary>
@@ -137,7 +140,13 @@ internal readonly record struct StreamConsumer(byte[] Group, byte[] Name, long S
 }
 
 /// <summary>An entry that a consumer has received but not acknowledged. It is stored as a record and an index record.</summary>
-internal readonly record struct StreamPendingEntry(byte[] Group, StreamId Id, byte[] Consumer, long DeliveredAtMs, long DeliveryCount)
+internal readonly record struct StreamPendingEntry(
+    byte[] Group,
+    StreamId Id,
+    byte[] Consumer,
+    long DeliveredAtMs,
+    long DeliveryCount
+)
 {
     public long GetIdleMs(long nowMs) => Math.Max(0, nowMs - DeliveredAtMs);
 
@@ -156,5 +165,8 @@ internal readonly record struct StreamPendingEntry(byte[] Group, StreamId Id, by
         StreamRecords.Create(GetKey(Group, Id), [(ulong)DeliveredAtMs, (ulong)DeliveryCount], Consumer);
 
     public CollectionMember EncodeIndex() =>
-        new(Id.ToKey(StreamRecords.GetPrefix(StreamTag.PendingByConsumer, Group, Consumer)), 1) { Value = ArraySegment<byte>.Empty };
+        new(Id.ToKey(StreamRecords.GetPrefix(StreamTag.PendingByConsumer, Group, Consumer)), 1)
+        {
+            Value = ArraySegment<byte>.Empty,
+        };
 }

@@ -11,9 +11,10 @@ internal sealed class StreamTree
         Tree = tree;
         if (!Exists)
             return;
-        var (position, record) = tree.Locate(StreamMetadata.Key);
-        Length = position;
-        Metadata = StreamMetadata.Decode(record ?? throw new MalformedBytesException("The stream has no metadata."));
+        Metadata =
+            Length < tree.Count && tree.GetAt([Length]) is [{ Name: [(byte)StreamTag.Metadata] } record]
+                ? StreamMetadata.Decode(record)
+                : throw new MalformedBytesException("The stream has no metadata after its entries.");
     }
 
     /// <summary>Gets the tree with all edits so far.</summary>
@@ -21,7 +22,7 @@ internal sealed class StreamTree
 
     public bool Exists => Tree.Count > 0;
 
-    public long Length { get; private set; }
+    public long Length => Tree.Length;
 
     public StreamMetadata Metadata { get; private set; }
 
@@ -52,7 +53,8 @@ internal sealed class StreamTree
         return entries;
     }
 
-    public StreamEntry[] GetAfter(StreamId id, long count) => id == StreamId.Max ? [] : GetRange(new(id.Value + 1), StreamId.Max, count);
+    public StreamEntry[] GetAfter(StreamId id, long count) =>
+        id == StreamId.Max ? [] : GetRange(new(id.Value + 1), StreamId.Max, count);
 
     /// <summary>Returns the entries that exist among the given IDs.</summary>
     public Dictionary<StreamId, StreamEntry> Find(IEnumerable<StreamId> ids) =>
@@ -63,7 +65,6 @@ internal sealed class StreamTree
     {
         Metadata = Metadata with { LastId = entry.Id, EntriesAdded = Metadata.EntriesAdded + 1 };
         Tree = Tree.Splice(Length, Exists ? 1 : 0, [entry.Encode(), Metadata.Encode()]);
-        Length++;
     }
 
     /// <summary>Replaces the metadata, and creates the stream if necessary.</summary>
@@ -74,11 +75,7 @@ internal sealed class StreamTree
     }
 
     /// <summary>Removes between 0 and <see cref="Length"/> of the oldest entries.</summary>
-    public void RemoveFirst(long count)
-    {
-        Tree = Tree.RemoveRange(0, count);
-        Length -= count;
-    }
+    public void RemoveFirst(long count) => Tree = Tree.RemoveRange(0, count);
 
     /// <summary>Removes entries, and returns the number of those that existed.</summary>
     public long Remove(IEnumerable<StreamId> ids)
@@ -90,7 +87,6 @@ internal sealed class StreamTree
         if (highest > Metadata.MaxDeletedId.Value)
             SetMetadata(Metadata with { MaxDeletedId = new(highest) });
         ReplaceRecords(records, []);
-        Length -= records.Length;
         return records.Length;
     }
 
@@ -100,7 +96,10 @@ internal sealed class StreamTree
     public long CountGroups() => CountRecords([StreamRecords.GetPrefix(StreamTag.Group)])[0];
 
     public ConsumerGroup[] GetGroups() =>
-        Array.ConvertAll(GetRecords(StreamRecords.GetPrefix(StreamTag.Group)), record => new ConsumerGroup(this, StreamGroup.Decode(record)));
+        Array.ConvertAll(GetRecords(StreamRecords.GetPrefix(StreamTag.Group)), record => new ConsumerGroup(
+            this,
+            StreamGroup.Decode(record)
+        ));
 
     /// <summary>Adds a group that does not exist, and creates the stream if necessary.</summary>
     public void AddGroup(StreamGroup group)

@@ -88,14 +88,6 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         return positions;
     }
 
-    /// <summary>Acts like <see cref="GetPosition"/>, and also returns the record with that key if there is one.</summary>
-    public (long Position, CollectionMember? Record) Locate(byte[] recordKey)
-    {
-        var (position, entry) = new TreeSeeker(_reader, _indexes[ByName]).Seek(recordKey);
-        pages.ThrowIfMissing();
-        return (position, entry is { } found ? new CollectionMember(found.Key, 1) { Value = found.Value } : null);
-    }
-
     /// <summary>Returns a stream's records at the positions [start, end).</summary>
     public CollectionMember[] GetRange(long start, long end) => start < end ? GetRange(ByName, start, end) : [];
 

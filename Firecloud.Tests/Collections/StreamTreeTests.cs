@@ -62,7 +62,16 @@ public sealed class StreamTreeTests
         Assert.InRange(refusals, 100, 3500);
     }
 
-    private static void Append(StreamTree stream) => stream.Append(StreamEntry.Create(new(stream.Metadata.LastId.TimeMs + 1, 0), [[1], [2]]));
+    private static void Append(StreamTree stream) =>
+        stream.Append(
+            StreamEntry.Create(
+                new(stream.Metadata.LastId.TimeMs + 1, 0),
+                [
+                    [1],
+                    [2],
+                ]
+            )
+        );
 
     private static OperationResult Run(GroupHarness store, Action<ConsumerGroup> operation) =>
         store.Run(StreamOperations.CreateEdit(stream => Array.ForEach(stream.GetGroups(), operation)))[0];

@@ -114,7 +114,9 @@ internal sealed class WaitQueues(ServerContext server, string user)
         {
             foreach (var node in waiter.Nodes)
             {
-                var others = node.List!.Where(other => other != waiter && other.Group?.AsSpan().SequenceEqual(waiter.Group) == true);
+                var others = node.List!.Where(other =>
+                    other != waiter && other.Group?.AsSpan().SequenceEqual(waiter.Group) == true
+                );
                 foreach (var other in others.Take(int.CreateSaturating(count)))
                     other.Wake(NowMs);
             }

@@ -78,7 +78,8 @@ internal static partial class RedisErrorTexts
         "NOPERM No permissions to access a channel"
     );
 
-    public static bool Contains(string error) => Constant.Contains(error) || StreamErrors.Constant.Contains(error) || WithArgument().IsMatch(error);
+    public static bool Contains(string error) =>
+        Constant.Contains(error) || StreamErrors.Constant.Contains(error) || WithArgument().IsMatch(error);
 
     // Each alternative is anchored at the start, so that a client's bytes in another error cannot cause a match.
     [GeneratedRegex(

@@ -17,13 +17,16 @@ internal static class StreamErrors
     public const string IdTooLow = "ERR The ID specified in XADD is equal or smaller than the target stream top item";
     public const string Unbalanced = "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
     public const string MissingGroup = "ERR Missing GROUP option for XREADGROUP";
-    public const string LastIdInGroup = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
- + "specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.";
-    public const string NewIdWithoutGroup = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
+    public const string LastIdInGroup =
+        "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
+        + "specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.";
+    public const string NewIdWithoutGroup =
+        "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
     public const string InvalidTimeout = "ERR timeout is not an integer or out of range";
     public const string NegativeEntriesRead = "ERR value for ENTRIESREAD must be positive or -1";
-    public const string NoStream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM "
- + "option to create an empty stream automatically.";
+    public const string NoStream =
+        "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM "
+        + "option to create an empty stream automatically.";
     public const string NegativeEntriesAdded = "ERR entries_added must be positive";
     public const string IdBelowDeleted = "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id";
     public const string IdBelowEntry = "ERR The ID specified in XSETID is smaller than the target stream top item";
@@ -31,7 +34,34 @@ internal static class StreamErrors
     public const string InvalidCount = "ERR COUNT must be > 0";
     public const string GroupExists = "BUSYGROUP Consumer Group name already exists";
 
-    public static readonly string[] Constant = [InvalidId, InvalidStart, InvalidEnd, TwoStrategies, NegativeLength, NegativeLimit, LimitWithoutStrategy, NoStrategy, ExactWithLimit, ZeroId, IdsExhausted, IdTooLow, Unbalanced, MissingGroup, LastIdInGroup, NewIdWithoutGroup, InvalidTimeout, NegativeEntriesRead, NoStream, NegativeEntriesAdded, IdBelowDeleted, IdBelowEntry, AddedBelowLength, InvalidCount, GroupExists];
+    public static readonly string[] Constant =
+    [
+        InvalidId,
+        InvalidStart,
+        InvalidEnd,
+        TwoStrategies,
+        NegativeLength,
+        NegativeLimit,
+        LimitWithoutStrategy,
+        NoStrategy,
+        ExactWithLimit,
+        ZeroId,
+        IdsExhausted,
+        IdTooLow,
+        Unbalanced,
+        MissingGroup,
+        LastIdInGroup,
+        NewIdWithoutGroup,
+        InvalidTimeout,
+        NegativeEntriesRead,
+        NoStream,
+        NegativeEntriesAdded,
+        IdBelowDeleted,
+        IdBelowEntry,
+        AddedBelowLength,
+        InvalidCount,
+        GroupExists,
+    ];
 
     public static string NoGroup(byte[] key, byte[] group) =>
         $"NOGROUP No such consumer group '{RespErrors.Excerpt(group)}' for key name '{RespErrors.Excerpt(key)}'";

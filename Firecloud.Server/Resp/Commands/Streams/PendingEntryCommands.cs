@@ -13,14 +13,43 @@ internal static class PendingEntryCommands
 
     public static readonly CommandSpec[] All =
     [
-        Define("XACK", -4, Writes | Fast, "5.0.0", "key group id [id …]", "Acknowledges pending entries and returns their number.", Acknowledge),
-        Define("XPENDING", -3, Reads, "5.0.0", "key group [[IDLE ms] start end count [consumer]]", "Summarizes or lists the pending entries of a group.", GetPending),
-        Define("XCLAIM", -6, Writes | Fast, "5.0.0",
+        Define(
+            "XACK",
+            -4,
+            Writes | Fast,
+            "5.0.0",
+            "key group id [id …]",
+            "Acknowledges pending entries and returns their number.",
+            Acknowledge
+        ),
+        Define(
+            "XPENDING",
+            -3,
+            Reads,
+            "5.0.0",
+            "key group [[IDLE ms] start end count [consumer]]",
+            "Summarizes or lists the pending entries of a group.",
+            GetPending
+        ),
+        Define(
+            "XCLAIM",
+            -6,
+            Writes | Fast,
+            "5.0.0",
             "key group consumer min-idle-ms id [id …] [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-            "Transfers pending entries to a consumer and returns them.", Claim),
-        Define("XAUTOCLAIM", -6, Writes | Fast, "6.2.0", "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
-            "Acts like XCLAIM on the next pending entries. Returns a cursor, the entries and the IDs of deleted entries.", ClaimNext,
-            "One call claims at most 10,000 entries."),
+            "Transfers pending entries to a consumer and returns them.",
+            Claim
+        ),
+        Define(
+            "XAUTOCLAIM",
+            -6,
+            Writes | Fast,
+            "6.2.0",
+            "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
+            "Acts like XCLAIM on the next pending entries. Returns a cursor, the entries and the IDs of deleted entries.",
+            ClaimNext,
+            "One call claims at most 10,000 entries."
+        ),
     ];
 
     private static ResponseWriter Acknowledge(CommandCall call)

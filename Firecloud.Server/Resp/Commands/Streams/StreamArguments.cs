@@ -40,7 +40,9 @@ internal sealed class StreamArguments(CommandCall call, int position)
     {
         var name = Read();
         if (name.Length > MaxNameBytes)
-            Fail($"ERR The name of a group or consumer has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name.");
+            Fail(
+                $"ERR The name of a group or consumer has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name."
+            );
         return name;
     }
 

@@ -12,14 +12,45 @@ internal static class StreamCommands
 {
     public static readonly CommandSpec[] All =
     [
-        Define("XADD", -5, Writes | Fast, "5.0.0", $"key [NOMKSTREAM] [{StreamTrim.Syntax}] * | id field value [field value …]",
-            "Appends an entry, trims like XTRIM and returns the ID. `*` is the cluster time, or the next ID if that is higher.", Add, SizeDifference),
-        Define("XTRIM", -4, Writes, "5.0.0", $"key {StreamTrim.Syntax}", "Removes the oldest entries and returns their number.", Trim, StreamTrim.Difference),
-        Define("XLEN", 2, Reads | Fast, "5.0.0", "key", "Returns the number of entries.", call => new StreamArguments(call, 2).Run(stream => stream.Length)),
-        Define("XRANGE", -4, Reads, "5.0.0", "key start end [COUNT count]", "Returns the entries in a range of IDs.", call => GetRange(call, isDescending: false)),
-        Define("XREVRANGE", -4, Reads, "5.0.0", "key end start [COUNT count]", "Acts like XRANGE in descending order.", call => GetRange(call, isDescending: true)),
+        Define(
+            "XADD",
+            -5,
+            Writes | Fast,
+            "5.0.0",
+            $"key [NOMKSTREAM] [{StreamTrim.Syntax}] * | id field value [field value …]",
+            "Appends an entry, trims like XTRIM and returns the ID. `*` is the cluster time, or the next ID if that is higher.",
+            Add,
+            SizeDifference
+        ),
+        Define(
+            "XTRIM",
+            -4,
+            Writes,
+            "5.0.0",
+            $"key {StreamTrim.Syntax}",
+            "Removes the oldest entries and returns their number.",
+            Trim,
+            StreamTrim.Difference
+        ),
+        Define("XLEN", 2, Reads | Fast, "5.0.0", "key", "Returns the number of entries.", call =>
+            new StreamArguments(call, 2).Run(stream => stream.Length)
+        ),
+        Define("XRANGE", -4, Reads, "5.0.0", "key start end [COUNT count]", "Returns the entries in a range of IDs.", call =>
+            GetRange(call, isDescending: false)
+        ),
+        Define("XREVRANGE", -4, Reads, "5.0.0", "key end start [COUNT count]", "Acts like XRANGE in descending order.", call =>
+            GetRange(call, isDescending: true)
+        ),
         Define("XDEL", -3, Writes | Fast, "5.0.0", "key id [id …]", "Removes entries and returns their number.", Delete),
-        Define("XSETID", -3, Writes | Fast, "5.0.0", "key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the last ID of a stream.", SetId),
+        Define(
+            "XSETID",
+            -3,
+            Writes | Fast,
+            "5.0.0",
+            "key id [ENTRIESADDED count] [MAXDELETEDID id]",
+            "Sets the last ID of a stream.",
+            SetId
+        ),
     ];
 
     private static ResponseWriter Add(CommandCall call)
@@ -87,7 +118,9 @@ internal static class StreamCommands
             count = Math.Max(0, arguments.ReadInteger());
         arguments.RequireEnd();
         return arguments.Run(stream =>
-            count == 0 && stream.Exists ? NullArray : stream.GetRange(isDescending ? to : from, isDescending ? from : to, count, isDescending)
+            count == 0 && stream.Exists
+                ? NullArray
+                : stream.GetRange(isDescending ? to : from, isDescending ? from : to, count, isDescending)
         );
     }
 

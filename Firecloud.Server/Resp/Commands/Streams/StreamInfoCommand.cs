@@ -13,9 +13,16 @@ internal static class StreamInfoCommand
 
     public static readonly CommandSpec[] All =
     [
-        Define("XINFO", -2, Reads, "5.0.0", "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
-            "Describes a stream, its groups or the consumers of a group.", Plan,
-            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. The `radix-tree` fields count pages.") with
+        Define(
+            "XINFO",
+            -2,
+            Reads,
+            "5.0.0",
+            "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
+            "Describes a stream, its groups or the consumers of a group.",
+            Plan,
+            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. The `radix-tree` fields count pages."
+        ) with
         {
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["CONSUMERS", "GROUPS", "STREAM"],
@@ -29,7 +36,9 @@ internal static class StreamInfoCommand
             return arguments.RunIfExists(stream => Array.ConvertAll(stream.GetGroups(), DescribeGroup));
         if (call.Count == 4 && call.Is(1, "CONSUMERS"))
             return arguments.RunIfExists(stream =>
-                stream.FindGroup(call[3]) is { } group ? DescribeConsumers(group, call.GetNowMs()) : Responses.Fail(StreamErrors.NoGroup(call[2], call[3]))
+                stream.FindGroup(call[3]) is { } group
+                    ? DescribeConsumers(group, call.GetNowMs())
+                    : Responses.Fail(StreamErrors.NoGroup(call[2], call[3]))
             );
         if (call.Count < 3 || !call.Is(1, "STREAM"))
             return Subcommands.HandleUnmatched(call);
@@ -37,7 +46,9 @@ internal static class StreamInfoCommand
         var requested = isFull && arguments.TryRead("COUNT", 1) ? arguments.ReadInteger() : DefaultCount;
         var count = requested < 0 ? DefaultCount : requested;
         arguments.RequireEndOfSubcommand();
-        return arguments.RunIfExists(stream => isFull ? DescribeInFull(stream, count == 0 ? long.MaxValue : count) : Describe(stream));
+        return arguments.RunIfExists(stream =>
+            isFull ? DescribeInFull(stream, count == 0 ? long.MaxValue : count) : Describe(stream)
+        );
     }
 
     private static (object, object?)[] GetCommonFields(StreamTree stream) =>
@@ -74,7 +85,12 @@ internal static class StreamInfoCommand
         ];
 
     private static object DescribeGroup(ConsumerGroup group) =>
-        Map([("name", group.State.Name), ("consumers", group.CountConsumers()), ("pending", group.CountPending()), .. GetProgress(group)]);
+        Map([
+            ("name", group.State.Name),
+            ("consumers", group.CountConsumers()),
+            ("pending", group.CountPending()),
+            .. GetProgress(group),
+        ]);
 
     private static object DescribeInFull(ConsumerGroup group, long count)
     {
@@ -83,14 +99,20 @@ internal static class StreamInfoCommand
                 ("name", each.Consumer.Name),
                 ("seen-time", each.Consumer.SeenAtMs),
                 ("pel-count", each.PendingCount),
-                ("pending", GetPending(each.Consumer.Name).Select(entry => Row(entry.Id, entry.DeliveredAtMs, entry.DeliveryCount)))
+                (
+                    "pending",
+                    GetPending(each.Consumer.Name).Select(entry => Row(entry.Id, entry.DeliveredAtMs, entry.DeliveryCount))
+                )
             )
         );
         return Map([
             ("name", group.State.Name),
             .. GetProgress(group),
             ("pel-count", group.CountPending()),
-            ("pending", GetPending(null).Select(entry => Row(entry.Id, entry.Consumer, entry.DeliveredAtMs, entry.DeliveryCount))),
+            (
+                "pending",
+                GetPending(null).Select(entry => Row(entry.Id, entry.Consumer, entry.DeliveredAtMs, entry.DeliveryCount))
+            ),
             ("consumers", consumers),
         ]);
 
@@ -98,6 +120,13 @@ internal static class StreamInfoCommand
     }
 
     private static IEnumerable<object> DescribeConsumers(ConsumerGroup group, long nowMs) =>
-        group.GetConsumers().Select(each =>
-            Map(("name", each.Consumer.Name), ("pending", each.PendingCount), ("idle", Math.Max(0, nowMs - each.Consumer.SeenAtMs))));
+        group
+            .GetConsumers()
+            .Select(each =>
+                Map(
+                    ("name", each.Consumer.Name),
+                    ("pending", each.PendingCount),
+                    ("idle", Math.Max(0, nowMs - each.Consumer.SeenAtMs))
+                )
+            );
 }

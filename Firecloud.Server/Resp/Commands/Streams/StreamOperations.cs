@@ -14,8 +14,7 @@ internal static class StreamOperations
     public static CollectionOperation CreateRead(Action<StreamTree> read) =>
         CollectionOperation.Read(ValueKind.Stream, tree => read(new StreamTree((TreeCollection)tree)));
 
-    public static CollectionOperation CreateEdit(Action<StreamTree> edit) =>
-        CollectionOperation.Edit(ValueKind.Stream, tree =>
+    public static CollectionOperation CreateEdit(Action<StreamTree> edit) => CollectionOperation.Edit(ValueKind.Stream, tree =>
         {
             var stream = new StreamTree(tree);
             edit(stream);
@@ -38,6 +37,9 @@ internal static class StreamOperations
     }
 
     /// <summary>Applies a function to the command's stream, or responds with the given error if it does not exist.</summary>
-    public static ResponseWriter RunIfExists(this StreamArguments arguments, Func<StreamTree, object?> run, string error = "ERR no such key") =>
-        arguments.Run(stream => stream.Exists ? run(stream) : Responses.Fail(error));
+    public static ResponseWriter RunIfExists(
+        this StreamArguments arguments,
+        Func<StreamTree, object?> run,
+        string error = "ERR no such key"
+    ) => arguments.Run(stream => stream.Exists ? run(stream) : Responses.Fail(error));
 }

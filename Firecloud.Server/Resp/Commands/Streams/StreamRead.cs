@@ -14,10 +14,20 @@ internal sealed class StreamRead(StreamReadOptions options)
 {
     public static readonly CommandSpec[] All =
     [
-        Define("XREAD", -4, CommandFlags.ReadOnly, "[COUNT count] [BLOCK ms]",
-            "Returns the entries after an ID in each stream, or null. `$` is the last ID, and `+` selects the newest entry."),
-        Define("XREADGROUP", -7, CommandFlags.Write, "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK]",
-            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID."),
+        Define(
+            "XREAD",
+            -4,
+            CommandFlags.ReadOnly,
+            "[COUNT count] [BLOCK ms]",
+            "Returns the entries after an ID in each stream, or null. `$` is the last ID, and `+` selects the newest entry."
+        ),
+        Define(
+            "XREADGROUP",
+            -7,
+            CommandFlags.Write,
+            "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK]",
+            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID."
+        ),
     ];
 
     /// <summary>Gets the IDs after which the latest attempt of XREAD has read.</summary>
@@ -62,7 +72,10 @@ internal sealed class StreamRead(StreamReadOptions options)
     {
         var positions = new StreamId[options.Sources.Length];
         var results = new StreamEntry[]?[positions.Length];
-        RespRequest[] reads = [.. options.Sources.Select((source, i) => call.Submit(source.Key, CreateRead(stream => Read(i, stream))))];
+        RespRequest[] reads =
+        [
+            .. options.Sources.Select((source, i) => call.Submit(source.Key, CreateRead(stream => Read(i, stream)))),
+        ];
         return writer =>
         {
             Positions = [.. positions];
@@ -83,7 +96,8 @@ internal sealed class StreamRead(StreamReadOptions options)
         var results = new StreamEntry[]?[options.Sources.Length];
         call.ReleaseElements = () => Array.Clear(results);
         // A command that fails must deliver nothing, so several streams are all checked first.
-        var getError = results.Length == 1 ? SubmitToGroups(call, CreateEdit, Deliver) : SubmitToGroups(call, CreateRead, (_, _) => { });
+        var getError =
+            results.Length == 1 ? SubmitToGroups(call, CreateEdit, Deliver) : SubmitToGroups(call, CreateRead, (_, _) => { });
         var isValid = false;
         foreach (var (index, source) in results.Length == 1 ? [] : options.Sources.Index())
         {
@@ -102,15 +116,29 @@ internal sealed class StreamRead(StreamReadOptions options)
     }
 
     // Submits an operation on the group in each stream. The returned function provides their first error.
-    private Func<string?> SubmitToGroups(CommandCall call, Func<Action<StreamTree>, CollectionOperation> create, Action<int, ConsumerGroup> use)
+    private Func<string?> SubmitToGroups(
+        CommandCall call,
+        Func<Action<StreamTree>, CollectionOperation> create,
+        Action<int, ConsumerGroup> use
+    )
     {
         var sources = options.Sources;
         var hasGroup = new bool[sources.Length];
-        RespRequest[] requests = [.. sources.Select((source, i) => call.Submit(source.Key, create(stream => hasGroup[i] = TryUseGroup(stream, i, use))))];
+        RespRequest[] requests =
+        [
+            .. sources.Select(
+                (source, i) => call.Submit(source.Key, create(stream => hasGroup[i] = TryUseGroup(stream, i, use)))
+            ),
+        ];
         return () => requests.Select(GetError).FirstOrDefault(error => error is not null);
 
         string? GetError(RespRequest request, int i) =>
-            request.Error ?? (hasGroup[i] ? null : $"{StreamErrors.NoKeyOrGroup(sources[i].Key, options.Group!)} in XREADGROUP with GROUP option");
+            request.Error
+            ?? (
+                hasGroup[i]
+                    ? null
+                    : $"{StreamErrors.NoKeyOrGroup(sources[i].Key, options.Group!)} in XREADGROUP with GROUP option"
+            );
     }
 
     private bool TryUseGroup(StreamTree stream, int index, Action<int, ConsumerGroup> use)
@@ -125,13 +153,18 @@ internal sealed class StreamRead(StreamReadOptions options)
 
     private void Respond(RespWriter writer, string? error, StreamEntry[]?[] results)
     {
-        var streams = options.Sources.Zip(results, (source, entries) => (Key: (object)source.Key, Entries: (object?)entries))
-            .Where(stream => stream.Entries is not null).ToArray();
+        var streams = options
+            .Sources.Zip(results, (source, entries) => (Key: (object)source.Key, Entries: (object?)entries))
+            .Where(stream => stream.Entries is not null)
+            .ToArray();
         if (error is not null)
             writer.Error(error);
         else if (streams.Length == 0)
             writer.NullArray();
         else
-            Write(writer, writer.Protocol == 3 ? Map(streams) : Array.ConvertAll(streams, stream => Row(stream.Key, stream.Entries)));
+            Write(
+                writer,
+                writer.Protocol == 3 ? Map(streams) : Array.ConvertAll(streams, stream => Row(stream.Key, stream.Entries))
+            );
     }
 }

@@ -21,7 +21,9 @@ internal sealed class StreamReadOptions
         {
             ReadOption(arguments);
             if (!usesGroup && (Group is not null || !NeedsAck))
-                arguments.Fail($"ERR The {(NeedsAck ? "GROUP" : "NOACK")} option is only supported by XREADGROUP. You called XREAD instead.");
+                arguments.Fail(
+                    $"ERR The {(NeedsAck ? "GROUP" : "NOACK")} option is only supported by XREADGROUP. You called XREAD instead."
+                );
         }
         arguments.Require(arguments.Remaining % 2 == 0, StreamErrors.Unbalanced);
         arguments.Require(!usesGroup || Group is not null, StreamErrors.MissingGroup);
@@ -45,7 +47,8 @@ internal sealed class StreamReadOptions
     public long? TimeoutMs { get; private set; }
 
     /// <summary>True if the command waits for entries. A read of pending entries always has a result.</summary>
-    public bool MayBlock => Error is null && TimeoutMs is not null && (Group is null || Array.TrueForAll(Sources, source => source.After is null));
+    public bool MayBlock =>
+        Error is null && TimeoutMs is not null && (Group is null || Array.TrueForAll(Sources, source => source.After is null));
 
     /// <summary>Returns the keys of a valid command, even if its group or consumer is named STREAMS.</summary>
     public static IEnumerable<byte[]> FindKeys(byte[][] arguments)

@@ -39,7 +39,8 @@ internal static class StreamResponses
 
     private static int CountItems(object? result) => 1 + (GetChildren(result)?.Sum(CountItems) ?? 0);
 
-    private static IEnumerable<object?> Flatten(object? result) => GetChildren(result)?.SelectMany(Flatten).Prepend(result) ?? [result];
+    private static IEnumerable<object?> Flatten(object? result) =>
+        GetChildren(result)?.SelectMany(Flatten).Prepend(result) ?? [result];
 
     // Writes only the header of a map or a sequence.
     private static void WriteItem(RespWriter writer, object? item)
