@@ -130,7 +130,9 @@ internal readonly struct TreeEditor(TreeReader reader)
         var minBytes = PageBytes / 4;
         for (var i = 1; i < span.Length; i++)
         {
-            if ((IsSmall(span[last]) || IsSmall(span[i])) && Merge(span[last], span[i]) is { } merged)
+            var bytesPerChild = TreeChild.OverheadBytes + Math.Max(span[last].Separator.Count, span[i].Separator.Count);
+            var hasSmallNode = IsSmall(span[last], bytesPerChild) || IsSmall(span[i], bytesPerChild);
+            if (hasSmallNode && Merge(span[last], span[i]) is { } merged)
                 span[last] = new TreeChild(span[last].Separator, merged);
             else if (++last != i)
                 span[last] = span[i];
@@ -138,9 +140,9 @@ internal readonly struct TreeEditor(TreeReader reader)
         CollectionsMarshal.SetCount(children, Math.Min(last + 1, span.Length));
 
         // To avoid reading an interior page, estimate its size from the number of pages below it, which is an upper bound for its
-        // number of children.
-        bool IsSmall(in TreeChild child) =>
-            (child.Node?.Size ?? (child.Height == 0 ? child.Bytes : (child.PageCount - 1) * TreeChild.OverheadBytes)) < minBytes;
+        // number of children. Without the separators, every edit would read all half-full pages that have long keys.
+        bool IsSmall(in TreeChild child, int bytesPerChild) =>
+            (child.Node?.Size ?? (child.Height == 0 ? child.Bytes : (child.PageCount - 1) * bytesPerChild)) < minBytes;
     }
 
     // Returns null if the nodes do not fit into one page.
