@@ -37,7 +37,7 @@ internal sealed record CollectionOperation : Operation
         };
 
     /// <summary>
-    /// Creates an operation that edits a list or a stream. If the function returns its argument, the operation reports a failed condition.
+    /// Creates an operation that edits a list or a stream. If the function returns its argument, the condition has failed.
     /// </summary>
     public static CollectionOperation Edit(ValueKind type, Func<TreeCollection, TreeCollection> edit) =>
         new()

@@ -14,6 +14,9 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     private const int MaxPrefetchBytes = 8 << 20;
     private const int MaxPrefetchWorkBytes = 64 << 10;
 
+    // Edits at one end of a list or a stream all lack the same page, because a dry run does not see the edits before it.
+    private const int MaxRedundantDryRuns = 8;
+
     // An operation within these limits takes about a millisecond.
     private const int MaxShortWorkBytes = 512 << 10;
     private const int MaxShortPutCount = 1024;
@@ -76,12 +79,19 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
                 _toPrefetch[operation] = key;
         }
         var endMs = context.NowMs + MaxPrefetchMs;
+        var redundantRuns = 0;
         foreach (var (operation, key) in _toPrefetch)
         {
             if (context.NowMs > endMs || Pages.Bytes > MaxPrefetchBytes)
                 return;
+            var isEditor = operation is CollectionOperation { Editor: not null };
+            if (isEditor && redundantRuns == MaxRedundantDryRuns)
+                continue;
+            var bytesBefore = Pages.Bytes;
             if (!LacksPages(key, operation))
                 _toPrefetch.Remove(operation);
+            else if (isEditor && Pages.Bytes == bytesBefore)
+                redundantRuns++;
         }
     }
 

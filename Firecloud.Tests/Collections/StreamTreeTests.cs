@@ -38,7 +38,23 @@ public sealed class StreamTreeTests
         store.Run(entries.Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry))));
         store.PageGets = 0;
         store.Run(StreamOperations.CreateEdit(Append));
-        Assert.InRange(store.PageGets, 3, 4);
+        Assert.InRange(store.PageGets, 3, 6);
+    }
+
+    [Fact]
+    public void Prefetch_does_not_repeat_all_edits_of_a_group_for_each_page_at_the_start_of_a_stream()
+    {
+        const int Edits = 400;
+        var store = CreateStream(2 * Edits, 4096);
+        var runs = 0;
+        store.Run(Enumerable.Range(0, Edits).Select(_ => StreamOperations.CreateEdit(Trim)));
+        Assert.InRange(runs, Edits, 4 * Edits);
+
+        void Trim(StreamTree stream)
+        {
+            runs++;
+            stream.RemoveFirst(1);
+        }
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -41,7 +41,7 @@ internal sealed class StreamArguments(CommandCall call, int position)
         var name = Read();
         if (name.Length > MaxNameBytes)
             Fail(
-                $"ERR The name of a group or consumer has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name."
+                $"ERR A group or consumer name has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name."
             );
         return name;
     }

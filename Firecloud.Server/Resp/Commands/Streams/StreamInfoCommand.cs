@@ -21,7 +21,7 @@ internal static class StreamInfoCommand
             "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
             "Describes a stream, its groups or the consumers of a group.",
             Plan,
-            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. The `radix-tree` fields count pages."
+            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. `radix-tree-*` counts pages."
         ) with
         {
             Keys = new KeyPositions(2, 2, 1),
