@@ -169,7 +169,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     {
         var key = new StoreKey(TransactionKeys.ForBackupList(shard, client.Transactions.Context.Shards).Bytes)
         {
-            AllowsLock = true,
+            IsInternal = true,
         };
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false))
         {

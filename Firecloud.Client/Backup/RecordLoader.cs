@@ -147,7 +147,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
                 (
                     write.Key with
                     {
-                        AllowsLock = PageKeys.Contains(write.Key.Bytes) || DatabaseKeys.Contains(write.Key.Bytes),
+                        IsInternal = PageKeys.Contains(write.Key.Bytes) || DatabaseKeys.Contains(write.Key.Bytes),
                     },
                     write.Operation
                 )

@@ -209,7 +209,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         // Lock releases need a flow of their own, because the caller's flow may be closed.
         var releasesLocks = phase.Requests is [(_, { Kind: OperationKind.Finish }), ..];
         var sending = calls.RunBatchAsync(
-            [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
+            [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { IsInternal = true }, request.Operation))],
             TimeSpan.FromMilliseconds(phase.TimeoutMs),
             releasesLocks ? new Flow(flow.Principal) : flow,
             isInternal: true,

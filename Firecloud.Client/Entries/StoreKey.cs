@@ -20,14 +20,14 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// Gets a value indicating whether the key may belong to a lock, a B-tree page or a database other than 0. The property is
     /// internal, so that applications cannot access those keys.
     /// </summary>
-    internal bool AllowsLock { get; init; }
+    internal bool IsInternal { get; init; }
 
     /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
     internal string? ValidationError =>
         Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
-        : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && (!AllowsLock || LockNames.IsLockKey(Bytes)) ? DatabaseKeys.Error
+        : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && (!IsInternal || LockNames.IsLockKey(Bytes)) ? DatabaseKeys.Error
         : !LockNames.IsLockKey(Bytes) && !PageKeys.Contains(Bytes) ? null
-        : !AllowsLock ? ReservedKeys.Error
+        : !IsInternal ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
         : null;
 
@@ -78,10 +78,10 @@ public readonly record struct StoreKey(byte[] Bytes)
             : new Key([.. Bytes]);
 
     /// <summary>Wraps a stored data key of any database.</summary>
-    internal static StoreKey FromStored(byte[] key) => new(key) { AllowsLock = DatabaseKeys.Contains(key) };
+    internal static StoreKey FromStored(byte[] key) => new(key) { IsInternal = DatabaseKeys.Contains(key) };
 
     /// <summary>Returns the key that stores the lock with the given name.</summary>
-    internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { AllowsLock = true };
+    internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { IsInternal = true };
 }
 
 /// <summary>A value, which converts implicitly from a string or from bytes. A value may be empty, but not null.</summary>

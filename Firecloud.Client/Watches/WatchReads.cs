@@ -113,7 +113,7 @@ internal static class WatchReads
             while (true)
             {
                 // Allow reserved lock keys. This is safe because a node reports a lock's key only to a watch on that lock.
-                var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
+                var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { IsInternal = true }, ClientOperations.Get));
                 var results = await store.RunBatchAsync(gets, store.Timeout, isInternal: true, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!store.IsOpen)

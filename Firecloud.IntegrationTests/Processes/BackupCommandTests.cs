@@ -19,7 +19,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await node.Client.HashSetAsync("tree", Enumerable.Range(0, 3000).ToDictionary(i => $"field{i}", i => $"{i}"));
         var root = TreeRoot.Decode(ValueKind.HashTree, (await node.Client.GetAsync("tree"))!.StoredBytes.ToArray());
         var page = PageKeys.Create(new Key("tree"), root.Id, root.GetPages().First().PageId);
-        await node.Client.RunAsync(new StoreKey(page.Bytes) { AllowsLock = true }, Operation.Delete(), null, default);
+        await node.Client.RunAsync(new StoreKey(page.Bytes) { IsInternal = true }, Operation.Delete(), null, default);
 
         Assert.Contains("lacks tree", (await RunAsync(1, "backup", _directory)).Output, StringComparison.Ordinal);
         await node.Client.DeleteAsync("tree");

@@ -21,7 +21,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     private const int PaddingKeys = 60;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
     private static readonly string[] Accounts = ["a0", "a1", "a2", "z0", "z1", "z2"];
-    private static readonly StoreKey ListKey = new(TransactionKeys.ForBackupList(0, shards: 1).Bytes) { AllowsLock = true };
+    private static readonly StoreKey ListKey = new(TransactionKeys.ForBackupList(0, shards: 1).Bytes) { IsInternal = true };
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 

@@ -72,7 +72,7 @@ internal static class TreeSamples
 
         Task<OperationResult> RunAsync(Operation operation) =>
             client.RunAsync(
-                new StoreKey(PageKeys.Create(new Key(record.Key), root.Id, child.PageId).Bytes) { AllowsLock = true },
+                new StoreKey(PageKeys.Create(new Key(record.Key), root.Id, child.PageId).Bytes) { IsInternal = true },
                 operation,
                 null,
                 default

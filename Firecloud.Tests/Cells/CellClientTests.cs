@@ -76,7 +76,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         Assert.True(held.IsHeld);
         Assert.Null(await embedded.TryLockAsync(lockName));
         var deletion = Firecloud.Protocol.Model.Operation.Delete();
-        await embedded.RunAsync(new StoreKey(GetLockKey(lockName).Bytes) { AllowsLock = true }, deletion, Timeout, default);
+        await embedded.RunAsync(new StoreKey(GetLockKey(lockName).Bytes) { IsInternal = true }, deletion, Timeout, default);
         await Polling.UntilAsync(() => held.Lost.IsCancellationRequested, "the holder is notified", Timeout.TotalSeconds);
     }
 

@@ -252,7 +252,7 @@ public sealed class ClientTreeTests(SingleNodeFixture fixture)
         )
         {
             await AssertRefusedAsync(RefusalReason.InvalidRequest, _client.PutAsync(page.Bytes, "forged"));
-            var key = new StoreKey(page.Bytes) { AllowsLock = true };
+            var key = new StoreKey(page.Bytes) { IsInternal = true };
             Assert.Equal(ResultKind.Done, (await fixture.Local.RunAsync(key, Operation.Delete(), null, default)).Kind);
         }
     }

@@ -78,7 +78,7 @@ public sealed class WebCollectionTests(RangeServerFixture fixture)
         var child = new TreeChild(default, leaf) with { Node = null, PageId = 1, PageCount = 1, Separator = new byte[] { 255 } };
         var root = new TreeRoot(1, [new(default, new TreeNode([.. Enumerable.Repeat(child, 1000)]))]);
         await client.RunAsync("set", Operation.Put(root.Encode()) with { ValueKind = ValueKind.SetTree }, null, default);
-        var page = new StoreKey(PageKeys.Create(new Key("set"), 1, 1).Bytes) { AllowsLock = true };
+        var page = new StoreKey(PageKeys.Create(new Key("set"), 1, 1).Bytes) { IsInternal = true };
         await client.RunAsync(page, Operation.Put(leaf.Encode()), null, default);
         using var browser = fixture.CreateBrowser("boss");
         using var response = await browser.GetAsync(new Uri($"/api/v1/keys/set?cursor={0xFEFF_FFFF_FFFF}", UriKind.Relative));
