@@ -1,6 +1,5 @@
 using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
-using Firecloud.Host.Options;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Migration;

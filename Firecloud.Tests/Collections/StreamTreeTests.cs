@@ -34,7 +34,17 @@ public sealed class StreamTreeTests
     public void Append_reads_only_the_path_to_the_last_leaf_although_interior_pages_are_half_full()
     {
         var store = new GroupHarness(4096);
-        var entries = Enumerable.Range(1, 400).Select(i => StreamEntry.Create(new(1, (ulong)i), [[], new byte[900]]));
+        var entries = Enumerable
+            .Range(1, 400)
+            .Select(i =>
+                StreamEntry.Create(
+                    new(1, (ulong)i),
+                    [
+                        [],
+                        new byte[900],
+                    ]
+                )
+            );
         store.Run(entries.Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry))));
         store.PageGets = 0;
         store.Run(StreamOperations.CreateEdit(Append));

@@ -40,9 +40,7 @@ internal sealed class StreamArguments(CommandCall call, int position)
     {
         var name = Read();
         if (name.Length > MaxNameBytes)
-            Fail(
-                $"ERR A group or consumer name has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name."
-            );
+            Fail($"ERR A group or consumer name has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name.");
         return name;
     }
 
