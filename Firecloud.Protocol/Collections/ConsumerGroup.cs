@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>Reads and edits the consumers and the pending entries of one group in a <see cref="StreamTree"/>.</summary>
 internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
 {
-    /// <summary>The maximum number of entries that one operation delivers, which keeps it within the write limit.</summary>
+    /// <summary>The maximum number of entries that one operation delivers, which bounds the pages that it writes.</summary>
     public const int MaxDeliveries = 10_000;
 
     public StreamTree Stream => stream;
@@ -100,9 +100,9 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
     }
 
     /// <summary>Delivers entries that the group has not received yet. It changes nothing if there are none.</summary>
-    public StreamEntry[] DeliverNew(byte[] consumer, long count, bool needsAck, long nowMs)
+    public StreamEntry[] DeliverNew(byte[] consumer, long count, bool needsAck, long nowMs, long maxBytes = long.MaxValue)
     {
-        var entries = stream.GetAfter(State.LastId, Math.Min(count, MaxDeliveries));
+        var entries = stream.GetAfter(State.LastId, Math.Min(count, MaxDeliveries), maxBytes);
         if (entries.Length == 0)
             return entries;
         var ids = Array.ConvertAll(entries, entry => entry.Id);
@@ -116,10 +116,11 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
     }
 
     /// <summary>Delivers a consumer's pending entries again. Those that have been deleted have no fields.</summary>
-    public StreamEntry[] DeliverPending(byte[] consumer, StreamId after, long count, long nowMs)
+    public StreamEntry[] DeliverPending(byte[] consumer, StreamId after, long count, long nowMs, long maxBytes = long.MaxValue)
     {
         var pending =
             after == StreamId.Max ? [] : GetPending(consumer, new(after.Value + 1), StreamId.Max, Math.Min(count, MaxDeliveries));
+        pending = pending[..stream.Tree.CountFitting(pending.Select(each => StreamEntry.GetKey(each.Id)), maxBytes)];
         var entries = stream.Find(pending.Select(each => each.Id));
         var delivered = pending
             .Where(each => entries.ContainsKey(each.Id))

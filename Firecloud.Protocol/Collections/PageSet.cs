@@ -21,7 +21,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
     private const int ElementOverheadBytes = 40;
     private const int MaxSelectedElements = 2 << 20;
     private const int BytesPerTimeCheck = 1 << 20;
-    private const string Remedy = "Use fewer elements at a time, for example with HSCAN, SSCAN, ZSCAN or a shorter range.";
+    private const string Remedy = "Use fewer elements at a time, for example with COUNT, HSCAN, SSCAN, ZSCAN or a shorter range.";
 
     private readonly Dictionary<PageAddress, Page> _pages = [];
     private readonly Queue<Page> _missing = new();

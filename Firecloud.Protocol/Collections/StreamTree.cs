@@ -45,16 +45,19 @@ internal sealed class StreamTree
         var start = CountBefore(first);
         var end = Length - CountAfter(last);
         count = Math.Min(count, end - start);
-        var records = isDescending ? Tree.GetRange(end - count, end) : Tree.GetRange(start, start + count);
-        var entries = Array.ConvertAll(records, StreamEntry.Decode);
-        CheckOrder(entries.Select(entry => entry.Id));
+        var entries = GetEntries(isDescending ? end - count : start, count);
         if (isDescending)
             Array.Reverse(entries);
         return entries;
     }
 
-    public StreamEntry[] GetAfter(StreamId id, long count) =>
-        id == StreamId.Max ? [] : GetRange(new(id.Value + 1), StreamId.Max, count);
+    /// <summary>Returns the entries after an ID, up to a count and a size. The first entry may exceed the size.</summary>
+    public StreamEntry[] GetAfter(StreamId id, long count, long maxBytes)
+    {
+        var available = CountAfter(id);
+        var start = Length - available;
+        return GetEntries(start, Tree.CountFitting(start, Math.Min(count, available), maxBytes));
+    }
 
     /// <summary>Returns the entries that exist among the given IDs.</summary>
     public Dictionary<StreamId, StreamEntry> Find(IEnumerable<StreamId> ids) =>
@@ -157,6 +160,13 @@ internal sealed class StreamTree
         var key = prefix.AsSpan().TrimEnd(byte.MaxValue).ToArray();
         key[^1]++;
         return key;
+    }
+
+    private StreamEntry[] GetEntries(long start, long count)
+    {
+        var entries = Array.ConvertAll(Tree.GetRange(start, start + count), StreamEntry.Decode);
+        CheckOrder(entries.Select(entry => entry.Id));
+        return entries;
     }
 
     private StreamId GetIdAt(long position) => Length == 0 ? default : StreamId.FromKey(Tree.GetAt([position])[0].Name);

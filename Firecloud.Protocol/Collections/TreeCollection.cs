@@ -91,6 +91,35 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     /// <summary>Returns a stream's records at the positions [start, end).</summary>
     public CollectionMember[] GetRange(long start, long end) => start < end ? GetRange(ByName, start, end) : [];
 
+    /// <summary>Reduces a number of consecutive records until their leaves fit a size, or only one record remains.</summary>
+    public long CountFitting(long start, long count, long maxBytes)
+    {
+        while (count > 1 && _reader.GetLeafBytes(_indexes[ByName], start, start + count) > maxBytes)
+            count /= 2;
+        pages.ThrowIfMissing();
+        return count;
+    }
+
+    /// <summary>Returns how many of some ascending keys have leaves that fit a size. The first key always fits.</summary>
+    public int CountFitting(IEnumerable<byte[]> recordKeys, long maxBytes)
+    {
+        var seeker = new TreeSeeker(_reader, _indexes[ByName]);
+        var previous = default(TreeChild);
+        var bytes = 0L;
+        var count = 0;
+        foreach (var recordKey in recordKeys)
+        {
+            var leaf = seeker.FindLeaf(recordKey);
+            bytes += leaf.Height > 0 || leaf == previous ? 0 : leaf.Bytes;
+            if (bytes > maxBytes && count > 0)
+                break;
+            previous = leaf;
+            count++;
+        }
+        pages.ThrowIfMissing();
+        return count;
+    }
+
     public override CollectionMember[] GetAt(IReadOnlyList<long> positions)
     {
         pages.CountSelection(key, positions.Count);

@@ -30,6 +30,23 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
         return TreeEntry.Read(ref remaining);
     }
 
+    /// <summary>Returns the size of the leaves that hold the positions [start, end), without reading a leaf.</summary>
+    public long GetLeafBytes(in TreeChild tree, long start, long end)
+    {
+        if (Math.Max(start, 0) >= Math.Min(end, tree.Count))
+            return 0;
+        if (tree.Height == 0 || (start <= 0 && end >= tree.Count))
+            return tree.Bytes;
+        var bytes = 0L;
+        foreach (ref readonly var child in (Load(tree)?.Children).AsSpan())
+        {
+            bytes += GetLeafBytes(child, start, end);
+            start -= child.Count;
+            end -= child.Count;
+        }
+        return bytes;
+    }
+
     /// <summary>Appends the encoded entries at positions [start, end) to a list, as one byte segment per leaf.</summary>
     public void GetRuns(in TreeChild tree, long start, long end, List<ArraySegment<byte>> runs)
     {

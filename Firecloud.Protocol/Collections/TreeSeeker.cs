@@ -19,7 +19,7 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
         if (_lastKey is { } last && Compare(key, last) >= 0 && (_endKey is not { } end || Compare(key, end) < 0))
             reader.Load(_current); // Load the leaf again, so that each key counts toward the work limit.
         else
-            Descend(key);
+            _remaining = reader.Load(FindLeaf(key))?.Entries ?? default;
         _lastKey = key;
         for (var rest = _remaining; rest.Count > 0; _remaining = rest, _position++)
         {
@@ -30,14 +30,14 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
         return (_position, null);
     }
 
-    private static int Compare(ReadOnlySpan<byte> first, ReadOnlySpan<byte> second) => first.SequenceCompareTo(second);
-
-    private void Descend(ReadOnlySpan<byte> key)
+    /// <summary>Returns the leaf that would hold a key without reading it, or the missing page above it.</summary>
+    public TreeChild FindLeaf(ReadOnlySpan<byte> key)
     {
-        var node = reader.Load(_current = tree);
-        var position = 0L;
+        _current = tree;
+        _position = 0;
+        _lastKey = null;
         _endKey = null;
-        while (node is { Height: > 0, Children: var children })
+        while (_current.Height > 0 && reader.Load(_current) is { Children: var children })
         {
             var low = 0;
             var high = children.Length - 1;
@@ -50,12 +50,13 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
                     high = middle - 1;
             }
             for (var i = 0; i < low; i++)
-                position += children[i].Count;
+                _position += children[i].Count;
             if (low + 1 < children.Length)
                 _endKey = children[low + 1].Separator;
-            node = reader.Load(_current = children[low]);
+            _current = children[low];
         }
-        _remaining = node?.Entries ?? default;
-        _position = position;
+        return _current;
     }
+
+    private static int Compare(ReadOnlySpan<byte> first, ReadOnlySpan<byte> second) => first.SequenceCompareTo(second);
 }

@@ -62,7 +62,8 @@ internal sealed class StreamRead(StreamReadOptions options)
             Keys = new KeyPositions { FindInOptions = StreamReadOptions.FindKeys },
             Summary = summary,
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            Differences = "See [Blocking commands](redis-protocol.md#blocking-commands).",
+            Differences =
+                "Each stream has an equal share of 16 MiB per call, and further entries remain for the next call. See [Blocking commands](redis-protocol.md#blocking-commands).",
             Plan = call => new StreamRead(new(call)).Plan(call),
             RunsWhen = call => call.Session.Transaction is null && !call.IsInScript && new StreamReadOptions(call).MayBlock,
             Run = call => new BlockingStreamRead(call, new(call)).RunAsync(),
@@ -87,7 +88,7 @@ internal sealed class StreamRead(StreamReadOptions options)
             var source = options.Sources[index];
             var startsAtLast = source.IncludesLast && stream.Length > 0;
             positions[index] = source.After ?? (startsAtLast ? new(stream.LastEntryId.Value - 1) : stream.Metadata.LastId);
-            results[index] = NullIfEmpty(stream.GetAfter(positions[index], options.Count));
+            results[index] = NullIfEmpty(stream.GetAfter(positions[index], options.Count, options.MaxBytesPerStream));
         }
     }
 
@@ -111,8 +112,16 @@ internal sealed class StreamRead(StreamReadOptions options)
 
         void Deliver(int index, ConsumerGroup group) =>
             results[index] = options.Sources[index].After is { } after
-                ? group.DeliverPending(options.Consumer, after, options.Count, call.GetNowMs())
-                : NullIfEmpty(group.DeliverNew(options.Consumer, options.Count, options.NeedsAck, call.GetNowMs()));
+                ? group.DeliverPending(options.Consumer, after, options.Count, call.GetNowMs(), options.MaxBytesPerStream)
+                : NullIfEmpty(
+                    group.DeliverNew(
+                        options.Consumer,
+                        options.Count,
+                        options.NeedsAck,
+                        call.GetNowMs(),
+                        options.MaxBytesPerStream
+                    )
+                );
     }
 
     // Submits an operation on the group in each stream. The returned function provides their first error.
