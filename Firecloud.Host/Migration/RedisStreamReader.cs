@@ -5,7 +5,7 @@ using RedisResult = StackExchange.Redis.RedisResult;
 
 namespace Firecloud.Host.Migration;
 
-/// <summary>Reads a Redis stream as records that a <see cref="StreamValidator"/> accepts, even while the stream changes.</summary>
+/// <summary>Reads a Redis stream as records that a <see cref="StreamValidator"/> accepts, even while it changes.</summary>
 /// <param name="session">The connection.</param>
 /// <param name="database">The number of the database.</param>
 /// <param name="key">The key in that database.</param>

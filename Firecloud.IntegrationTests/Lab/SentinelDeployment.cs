@@ -9,7 +9,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Four Firecloud nodes, or three Redis servers with Sentinels, in the zones profile with TLS and the user "app".</summary>
+/// <summary>Four Firecloud nodes, or three Redis servers with Sentinels, across zones with TLS and the user "app".</summary>
 internal sealed class SentinelDeployment : IAsyncDisposable
 {
     private const int Nodes = 4;

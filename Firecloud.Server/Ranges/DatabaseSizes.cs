@@ -15,7 +15,7 @@ internal static class DatabaseSizes
         var sizes = new (long Keys, long Expiring)[DatabaseKeys.Count];
         await AddAsync(ranges.WithDatabase(null), DatabaseKeys.Interval);
         var otherKeys = sizes.Sum(size => size.Keys);
-        // Concurrent writes to the other databases distort the difference, so read database 0 if that costs no more than they did.
+        // Concurrent writes to the other databases distort the difference, so read database 0 unless it is larger than they are.
         if (otherKeys > 0 && totals.Keys - otherKeys <= otherKeys)
             await AddAsync(ranges.WithDatabase(0), KeyInterval.All);
         else

@@ -49,10 +49,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <summary>Gets the shards whose keys are skipped. They must be all the shards of some cells.</summary>
     public ShardSet OmittedShards { get; init; }
 
-    /// <summary>Gets the database whose names the methods accept and return, or null for the stored keys of all databases.</summary>
+    /// <summary>Gets the database whose names the methods accept and return, or null for all stored keys.</summary>
     public int? Database { get; init; } = 0;
 
-    /// <summary>Gets a value indicating whether all keys lie under a few prefixes, so that key order finds them fastest.</summary>
+    /// <summary>Gets a value indicating whether all keys lie under a few prefixes, which key order finds fastest.</summary>
     public bool HasPrefixes => user.Prefixes.Count > 0 || Database > 0;
 
     private RangeScope Scope =>

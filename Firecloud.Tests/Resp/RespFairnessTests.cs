@@ -119,7 +119,7 @@ public sealed class RespFairnessTests
         using (await OccupyAsync(server.Work))
         {
             await reset.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
-            await halfClosed.SendAsync("LCS a b\r\nSET k v\r\n"u8.ToArray());
+            await halfClosed.SendAsync("LCS a b\r\nINFO keyspace\r\nSET k v\r\n"u8.ToArray());
             await Polling.UntilAsync(() => server.Work.Count == 2);
             reset.Socket.Close(timeout: 0);
             halfClosed.Socket.Shutdown(SocketShutdown.Send);
@@ -127,6 +127,7 @@ public sealed class RespFairnessTests
             await Polling.UntilAsync(() => connections.Any(c => c.Account.ReadsStopped.IsCancellationRequested));
         }
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR INFO was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("+OK", await halfClosed.ReadAsync());
         await Polling.UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
     }

@@ -53,7 +53,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     }
 
     /// <summary>
-    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys of databases, transactions and backups.
+    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts keys of databases, transactions and backups.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         LastBackup.IsAccess(key, operation) ? null

@@ -165,7 +165,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// </summary>
     public async Task<ResponseWriter> RunOnRangesAsync(Func<CommandCall, UserRanges, Task<ResponseWriter>> run)
     {
-        var readsStopped = Spec.IsSlowRead ? Account.ReadsStopped : CancellationToken.None;
+        var readsStopped = Spec.Flags.HasFlag(CommandFlags.Write) ? CancellationToken.None : Account.ReadsStopped;
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(Server.Stopping, Account.Terminated, readsStopped);
         try
         {

@@ -66,7 +66,7 @@ internal static class ConnectionCommands
             Group = Group,
             Summary = "Selects a database from 0 to 15. The Redis Cluster listener has only database 0.",
             Differences =
-                "After a number was refused, the connection refuses all commands on keys until a valid SELECT or RESET, so that a "
+                "After a number was refused outside a transaction or a script, the connection refuses all commands on keys until a valid SELECT or RESET, so that a "
                 + "client that ignores the error cannot change the wrong database.",
             Plan = Select,
         },

@@ -34,11 +34,11 @@ internal static class RespInfo
     /// <summary>Gets the version of Firecloud, as opposed to the Redis version that is reported to clients.</summary>
     public static string Version => NodeContext.ProgramVersion;
 
-    public static async Task<ResponseWriter> RunAsync(CommandCall call)
+    public static async Task<ResponseWriter> RunAsync(CommandCall call, UserRanges ranges)
     {
         var text = new StringBuilder();
         foreach (var section in GetRequestedSections(call))
-            AppendSection(text, call, section, await GetSectionFieldsAsync(section, call, call.Server));
+            AppendSection(text, call, section, await GetSectionFieldsAsync(section, call, ranges));
         return writer => writer.Verbatim(text.ToString());
     }
 
@@ -131,7 +131,7 @@ internal static class RespInfo
     private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
         string section,
         CommandCall call,
-        ServerContext server
+        UserRanges ranges
     ) =>
         section switch
         {
@@ -142,13 +142,13 @@ internal static class RespInfo
             ],
             // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.
             "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],
-            "keyspace" => await GetKeyspaceFieldsAsync(call),
-            _ => GetLocalFields(section, call, server) ?? await GetFirecloudFieldsAsync(server),
+            "keyspace" => await GetKeyspaceFieldsAsync(call, ranges),
+            _ => GetLocalFields(section, call, call.Server) ?? await GetFirecloudFieldsAsync(call.Server),
         };
 
     // Clients send INFO whenever they connect, so wait for the replicas only if the keyspace section was requested explicitly.
     // During an outage, fall back to the local replica's counts, or to an empty section if the cluster has several cells.
-    private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
+    private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call, UserRanges ranges)
     {
         var node = call.Server.Node;
         var isNamed = call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace"));
@@ -157,7 +157,6 @@ internal static class RespInfo
         var expiring = hasCells ? 0 : node.Counters.ExpiringUserKeys;
         try
         {
-            var ranges = call.CreateRanges(call.Account.Terminated);
             if (hasCells || isNamed)
             {
                 var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);

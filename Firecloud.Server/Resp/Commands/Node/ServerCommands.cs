@@ -39,11 +39,11 @@ internal static class ServerCommands
                 + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
-                + "`INFO keyspace` returns the counters of the replicas, which are "
+                + "All keys count as `db0`, unless a user with read access names the section `keyspace`, which costs as much as DBSIZE. The counts are "
                 + "estimates during writes and shard moves. `avg_ttl` is always 0.",
             Plan = RespInfo.Plan,
             RunsWhen = IsOutsideTransaction,
-            Run = RespInfo.RunAsync,
+            Run = call => call.RunOnRangesAsync(RespInfo.RunAsync),
         },
         new("CONFIG", -2, CommandFlags.None)
         {
@@ -88,7 +88,7 @@ internal static class ServerCommands
                 + "pause or a member catches up. An expired key can count until it is removed, about one second later.",
             Differences =
                 "The command is not allowed inside a transaction. It reads all keys while shards move between cells, because the "
-                + "counters then include some keys twice. INFO counts all keys as `db0`, unless its `keyspace` section is named.",
+                + "counters then include some keys twice.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
