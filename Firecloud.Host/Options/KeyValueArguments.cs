@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
 
@@ -22,8 +23,17 @@ internal static class KeyValueArguments
         Description = "Read the value from standard input as raw bytes.",
     };
 
-    public static Option<int> DatabaseOption { get; } =
-        NumberOption.Create("--database", "The Redis database", 0, DatabaseKeys.Count - 1, 0);
+    // The value is text, because options with the same name must have the same type, and that of import can include a prefix.
+    public static Option<string> DatabaseOption { get; } =
+        new Option<string>("--database")
+        {
+            Description = $"The Redis database (0 to {DatabaseKeys.Count - 1}).",
+            HelpName = "N",
+            DefaultValueFactory = _ => "0",
+        }.AcceptOnlyFromAmong([.. DatabaseKeys.Numbers.Select(number => $"{number}")]);
+
+    public static int GetDatabase(ParseResult parseResult) =>
+        int.Parse(parseResult.GetValue(DatabaseOption)!, CultureInfo.InvariantCulture);
 
     public static Argument<string> CreateKeyArgument() => new("KEY") { Description = "The key, as UTF-8 text." };
 
@@ -75,7 +85,7 @@ internal static class KeyValueArguments
         StoreKey parsed = parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
         return parsed.ValidationError is { } error
             ? throw new FirecloudRefusedException(RefusalReason.InvalidRequest, error)
-            : StoreKey.FromStored(DatabaseKeys.ToKey(parseResult.GetValue(DatabaseOption), parsed.Bytes));
+            : StoreKey.FromStored(DatabaseKeys.ToKey(GetDatabase(parseResult), parsed.Bytes));
     }
 
     /// <summary>

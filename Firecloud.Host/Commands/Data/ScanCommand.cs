@@ -97,7 +97,7 @@ internal static class ScanCommand
         };
         return range with
         {
-            Database = parseResult.GetValue(KeyValueArguments.DatabaseOption),
+            Database = KeyValueArguments.GetDatabase(parseResult),
             IsReverse = parseResult.GetValue(Reverse),
             After = parseResult.GetValue(Cursor),
         };
