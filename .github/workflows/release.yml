@@ -18,8 +18,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-dotnet@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/setup-dotnet@a98b56852c35b8e3190ac28c8c2271da59106c68 # v6.0.0
         with:
           global-json-file: global.json
       - name: Check that the tag matches the version
@@ -30,7 +30,8 @@ jobs:
             echo "::error::The tag is $GITHUB_REF_NAME, but Directory.Build.props sets the version $version."
             exit 1
           fi
-      - run: dotnet restore Firecloud.sln --locked-mode
+      - name: Check the lock files and the dependency advisories
+        run: dotnet restore Firecloud.sln --locked-mode -p:WarningsNotAsErrors=
       - run: scripts/pack.sh --platforms all -p:ContinuousIntegrationBuild=true build/release
       - name: Check that the archive and the image start
         run: |
@@ -38,7 +39,7 @@ jobs:
           build/firecloud/firecloud --version
           docker load --input build/release/firecloud-*-linux-x64-image.tar
           docker run --rm "$(docker images --quiet firecloud)" --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: firecloud
           path: build/release
