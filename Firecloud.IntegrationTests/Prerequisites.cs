@@ -84,7 +84,7 @@ internal static class Prerequisites
             Needs.Gcc => CheckLinux() ?? Find("gcc") ?? CheckCHeaders(),
             Needs.HAProxy => Find("haproxy"),
             Needs.Helm => Find("helm"),
-            Needs.Kubernetes => Find("etcd", "kube-apiserver", "kube-scheduler", "kubectl"),
+            Needs.Kubernetes => Find("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"),
             Needs.Mount => CheckLinux() ?? CheckRoot() ?? Find("mount", "umount") ?? CheckMount(),
             Needs.NativeCompiler => GetSkipReason(Needs.Gcc) ?? Find("make") ?? CheckAotCompiler(),
             Needs.NetworkNamespaces => LabNetwork.UnsupportedReason,

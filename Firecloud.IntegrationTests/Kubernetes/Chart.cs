@@ -12,6 +12,8 @@ namespace Firecloud.IntegrationTests.Kubernetes;
 /// <param name="Resources">The same resources as JSON, in which every scalar is a string.</param>
 internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
 {
+    public static string SourceDirectory { get; } = Path.Combine(Command.Root, "deploy", "chart");
+
     /// <summary>Gets the specification of the members' pods.</summary>
     public JsonNode Pod => Find("StatefulSet")["spec"]!["template"]!["spec"]!;
 
@@ -20,8 +22,7 @@ internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
     /// <summary>Runs <c>helm template</c> with an image and the given further arguments.</summary>
     public static Task<ProcessResult> RunHelmAsync(params string[] arguments)
     {
-        var chart = Path.Combine(Command.Root, "deploy", "chart");
-        string[] common = ["template", "firecloud", chart, "--namespace=default", "--kube-version=1.30.0"];
+        string[] common = ["template", "firecloud", SourceDirectory, "--namespace=default", "--kube-version=1.30.0"];
         return Command.RunAsync(Command.Program("helm", [.. common, "--set=image.repository=firecloud", .. arguments]));
     }
 

@@ -28,8 +28,7 @@ public sealed class ChartPlacementTests
         await kubernetes.WaitUntilReadyAsync();
         var created = await kubernetes.RunKubectlAsync(chart.Yaml, "create", "--validate=strict", "--warnings-as-errors", "-f-");
         Assert.True(created.ExitCode == 0, $"{created}");
-        foreach (var (index, zone) in workers.Index())
-            await kubernetes.SendAsync(HttpMethod.Post, "/api/v1/nodes", CreateWorker($"{zone}{index}", zone));
+        await kubernetes.AddWorkersAsync(workers);
         var set = await kubernetes.SendAsync(HttpMethod.Get, "/apis/apps/v1/namespaces/default/statefulsets/firecloud");
 
         // The other members are interchangeable, so only the position of the master matters. Ties are broken at random.
@@ -65,17 +64,4 @@ public sealed class ChartPlacementTests
         pod["spec"]!["volumes"]!.AsArray().Add(JsonNode.Parse("""{ "name": "data", "emptyDir": {} }"""));
         return pod;
     }
-
-    private static JsonNode CreateWorker(string name, char zone) =>
-        JsonNode.Parse(
-            $$"""
-            {
-              "metadata": {
-                "name": "{{name}}",
-                "labels": { "kubernetes.io/hostname": "{{name}}", "topology.kubernetes.io/zone": "{{zone}}" }
-              },
-              "status": { "allocatable": { "cpu": "4", "memory": "16Gi", "pods": "100" } }
-            }
-            """
-        )!;
 }

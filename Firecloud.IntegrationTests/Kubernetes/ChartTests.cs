@@ -39,8 +39,12 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         var chart = await Chart.RenderAsync();
         _pods = await PodCluster.CreateAsync(chart);
         CreateSecrets();
+        await Pods.RunAsync(chart.Find("Job")["spec"]!["template"]!);
         await Pods.StartAsync(AllMembers);
         await WriteDuringAsync("No fault", () => Task.Delay(TimeSpan.FromSeconds(3)));
+        await Pods.RunAsync(chart.Find("Pod"));
+        await using (var redis = await ConnectAsync(member: 1, "redis-cluster"))
+            Assert.Contains(Chart.GetHostName(0), $"{await ExecuteAsync(redis, "CLUSTER", "SLOTS")}", StringComparison.Ordinal);
 
         foreach (var zone in AllMembers.GroupBy(member => PodCluster.Zones[member]))
             await WriteDuringAsync($"Loss of zone {zone.Key}", () => ReplaceAsync([.. zone], Pods.KillAsync));
@@ -48,12 +52,13 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         await WriteDuringAsync("Replacement of all pods", () => ReplaceAsync(AllMembers, Pods.DeleteAsync), double.MaxValue);
         await AssertNothingIsLostAsync();
 
-        await Pods.RunAsync(chart.Find("CronJob")["spec"]!["jobTemplate"]!);
+        await Pods.RunAsync(chart.Find("CronJob")["spec"]!["jobTemplate"]!["spec"]!["template"]!);
         await Pods.KillAsync(AllMembers);
         Array.ForEach(AllMembers, member => Directory.Delete(Pods.GetVolume($"data-firecloud-{member}"), recursive: true));
         await Pods.StartAsync(AllMembers);
         var file = Path.GetFileName(Assert.Single(Directory.GetFiles(Pods.GetVolume("firecloud-backups"))));
-        await Pods.RunAsync((await Chart.RenderAsync($"--set=restore.file={file}")).Find("Job"));
+        var restore = await Chart.RenderAsync($"--set=restore.file={file}", "--show-only=templates/restore.yaml");
+        await Pods.RunAsync(restore.Find("Job")["spec"]!["template"]!);
         await AssertNothingIsLostAsync();
     }
 

@@ -50,6 +50,39 @@ public sealed class ChartValuesTests
     }
 
     [ConditionalFact(Needs.Helm)]
+    public async Task Network_policy_admits_only_the_labeled_pods_of_a_client_namespace_in_both_directions()
+    {
+        var policy = (await Chart.RenderAsync("--set=networkPolicy.clientNamespaces={shop}")).Find("NetworkPolicy")["spec"]!;
+        foreach (var peers in new[] { policy["ingress"]![1]!["from"]!, policy["egress"]![0]!["to"]! })
+        {
+            var peer = Assert.Single(peers.AsArray(), each => each!["namespaceSelector"] is not null)!;
+            Assert.Equal("shop", $"{peer["namespaceSelector"]!["matchLabels"]!["kubernetes.io/metadata.name"]}");
+            Assert.Equal("true", $"{peer["podSelector"]!["matchLabels"]!["firecloud-client"]}");
+        }
+    }
+
+    [ConditionalFact(Needs.Helm)]
+    public async Task Conventional_values_apply_to_members_and_commands()
+    {
+        var chart = await Chart.RenderAsync("--set=fullnameOverride=db,podLabels.a=b,podAnnotations.c=d,priorityClassName=high");
+        Assert.All(chart.Resources, resource => Assert.Matches("^db(-|$)", $"{resource["metadata"]!["name"]}"));
+        foreach (var pod in new[] { chart.Find("StatefulSet")["spec"]!["template"]!, chart.Find("Pod") })
+        {
+            Assert.Equal("b", $"{pod["metadata"]!["labels"]!["a"]}");
+            Assert.Equal("d", $"{pod["metadata"]!["annotations"]!["c"]}");
+            Assert.Equal("high", $"{pod["spec"]!["priorityClassName"]}");
+            Assert.Contains("db-3.db.default.svc", $"{pod["spec"]}", StringComparison.Ordinal);
+        }
+    }
+
+    [ConditionalFact(Needs.Helm)]
+    public async Task Name_that_is_too_long_for_the_backup_job_is_rejected()
+    {
+        var run = await Chart.RunHelmAsync($"--set=fullnameOverride={new string('a', 46)}");
+        Assert.Contains("longer than 45 characters", run.Errors, StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Helm)]
     public async Task Prometheus_rule_contains_the_alerts()
     {
         var alerts = Path.Combine(Command.Root, "deploy", "prometheus-alerts.yml");

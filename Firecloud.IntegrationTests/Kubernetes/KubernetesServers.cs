@@ -9,7 +9,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Kubernetes;
 
-/// <summary>A Kubernetes API server and scheduler. There are no controllers, and no kubelet runs the pods.</summary>
+/// <summary>A Kubernetes API server and scheduler. Controllers are optional, and no kubelet runs the pods.</summary>
 internal sealed class KubernetesServers : IAsyncDisposable
 {
     private const string Token = "token";
@@ -74,6 +74,30 @@ internal sealed class KubernetesServers : IAsyncDisposable
         }
     }
 
+    /// <summary>Starts the controllers that create pods, bind volumes and report the status of the chart's resources.</summary>
+    public void StartControllers() =>
+        Start(
+            "kube-controller-manager",
+            $"--kubeconfig={_kubeconfig}",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--controllers=statefulset,job,disruption,persistentvolume-binder"
+        );
+
+    /// <summary>Adds a worker for each letter, which names its zone.</summary>
+    public async Task AddWorkersAsync(string zones)
+    {
+        foreach (var (index, zone) in zones.Index())
+            await SendAsync(HttpMethod.Post, "/api/v1/nodes", CreateWorker($"{zone}{index}", zone));
+    }
+
+    public Task<ProcessResult> RunHelmAsync(params string[] arguments) =>
+        Command.RunAsync(
+            Command
+                .Program("helm", [$"--kubeconfig={_kubeconfig}", .. arguments])
+                .WithEnvironment([new("KUBECACHEDIR", $"{_directory.Path}/cache")])
+        );
+
     public Task<ProcessResult> RunKubectlAsync(string input, params string[] arguments) =>
         Command.RunAsync(
             Command.Program("kubectl", [$"--kubeconfig={_kubeconfig}", $"--cache-dir={_directory.Path}/cache", .. arguments]),
@@ -97,6 +121,19 @@ internal sealed class KubernetesServers : IAsyncDisposable
         _directory.Dispose();
         _pki.Dispose();
     }
+
+    private static JsonNode CreateWorker(string name, char zone) =>
+        JsonNode.Parse(
+            $$"""
+            {
+              "metadata": {
+                "name": "{{name}}",
+                "labels": { "kubernetes.io/hostname": "{{name}}", "topology.kubernetes.io/zone": "{{zone}}" }
+              },
+              "status": { "allocatable": { "cpu": "4", "memory": "16Gi", "pods": "100" } }
+            }
+            """
+        )!;
 
     private void Start(string program, params string[] arguments) =>
         _servers.Add(ServerProcess.Start(Command.Program(program, arguments)));

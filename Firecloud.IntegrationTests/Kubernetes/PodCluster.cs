@@ -85,10 +85,10 @@ internal sealed class PodCluster : IAsyncDisposable
         Array.ForEach(members, member => _freeSlots.Enqueue(_pods[member].Slot));
     }
 
-    /// <summary>Runs a Job to completion, and checks that it succeeds.</summary>
-    public async Task RunAsync(JsonNode job)
+    /// <summary>Runs a pod or a pod template to completion, and checks that it succeeds.</summary>
+    public async Task RunAsync(JsonNode pod)
     {
-        var run = await Command.RunAsync(CreateCommand(job["spec"]!["template"]!["spec"]!, member: -1, JobSlot));
+        var run = await Command.RunAsync(CreateCommand(pod["spec"]!, member: -1, JobSlot));
         Assert.True(run.ExitCode == 0, $"{run}");
     }
 

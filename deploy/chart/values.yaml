@@ -1,4 +1,9 @@
 # docs/operations/kubernetes.md describes the installation.
+
+# The prefix of all resource names. The default is the release name, to which a subchart appends "-firecloud". Never change it
+# after the installation, because it identifies the members and their volumes.
+fullnameOverride: ""
+
 image:
   # The name without a tag. The image is in no public registry, so this value is required.
   repository: ""
@@ -24,6 +29,11 @@ placement:
   nodeSelector: {}
   tolerations: []
 
+# These values apply to all pods, including those of jobs.
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+
 storage:
   size: 10Gi
   # An empty string selects the default class.
@@ -46,6 +56,8 @@ networkPolicy:
   # Admits the pods in this namespace with the label firecloud-client: "true", and HTTP requests from the namespaces with the
   # label firecloud-monitoring: "true".
   enabled: true
+  # The names of further namespaces whose pods are admitted if they have the client label.
+  clientNamespaces: []
 
 backup:
   enabled: true

@@ -1,5 +1,14 @@
+{{/* A subchart leaves the name of the release to its parent. The name of the CronJob, at most 52 characters, sets the limit. */}}
+{{- define "firecloud.fullname" -}}
+{{- $name := .Values.fullnameOverride | default (ternary .Release.Name (print .Release.Name "-" .Chart.Name) .Chart.IsRoot) }}
+{{- if gt (len $name) 45 }}
+{{- fail (printf "The name %q is longer than 45 characters. Set fullnameOverride to a shorter name." $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
 {{- define "firecloud.labels" -}}
-app.kubernetes.io/name: firecloud
+app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
@@ -8,11 +17,23 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "firecloud.domain" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "firecloud.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "firecloud.members" -}}
-{{- range $i := until 4 }}{{ if $i }},{{ end }}{{ $.Release.Name }}-{{ $i }}.{{ include "firecloud.domain" $ }}:8808{{ end }}
+{{/* The addresses of all members, separated by commas. The arguments are the root context and a port. */}}
+{{- define "firecloud.addresses" -}}
+{{- range $i := until 4 }}
+{{- if $i }},{{ end }}
+{{- include "firecloud.fullname" (first $) }}-{{ $i }}.{{ include "firecloud.domain" (first $) }}:{{ last $ }}
+{{- end }}
+{{- end }}
+
+{{- define "firecloud.clients" -}}
+- podSelector: { matchLabels: { firecloud-client: "true" } }
+{{- range .Values.networkPolicy.clientNamespaces }}
+- podSelector: { matchLabels: { firecloud-client: "true" } }
+  namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: {{ quote . }} } }
+{{- end }}
 {{- end }}
 
 {{- define "firecloud.pod" -}}
@@ -27,6 +48,9 @@ securityContext:
   seccompProfile: { type: RuntimeDefault }
 nodeSelector: {{ toJson .Values.placement.nodeSelector }}
 tolerations: {{ toJson .Values.placement.tolerations }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -43,31 +67,42 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
-{{/* The pod template of a command that uses the backup volume. The arguments are the root context and those of the command. */}}
-{{- define "firecloud.backupPod" -}}
-{{- $root := first . -}}
+{{/*
+The metadata and the specification of a pod that runs a command. The argument has the root context in "root", and the command in
+"args". If "backups" is true, the pod mounts the backup volume. "name" and "annotations" are optional.
+*/}}
+{{- define "firecloud.commandPod" -}}
+{{- $root := .root -}}
 metadata:
+  {{- with .name }}
+  name: {{ . }}
+  {{- end }}
+  annotations: {{ merge (.annotations | default dict) $root.Values.podAnnotations | toJson }}
   # The labels of the nodes would add the pod to their services and to their disruption budget.
-  labels: { firecloud-client: "true" }
+  labels: {{ merge (dict "firecloud-client" "true") $root.Values.podLabels | toJson }}
 spec:
   restartPolicy: Never
   {{- include "firecloud.pod" $root | nindent 2 }}
   containers:
     - name: firecloud
       {{- include "firecloud.container" $root | nindent 6 }}
-      args: {{ toJson (last .) }}
+      args: {{ toJson .args }}
       env:
-        - { name: FIRECLOUD_NODES, value: {{ include "firecloud.members" $root | quote }} }
+        - { name: FIRECLOUD_NODES, value: {{ include "firecloud.addresses" (list $root 8808) | quote }} }
         - { name: FIRECLOUD_SECRET_FILE, value: /run/firecloud/secret/members }
       resources:
         requests: { cpu: 250m, memory: 256Mi }
         limits: { memory: 2Gi }
       volumeMounts:
+        {{- if .backups }}
         - { name: backups, mountPath: /backups }
+        {{- end }}
         - { name: secret, mountPath: /run/firecloud/secret, readOnly: true }
         - { name: tmp, mountPath: /tmp }
   volumes:
-    - { name: backups, persistentVolumeClaim: { claimName: {{ $root.Release.Name }}-backups } }
+    {{- if .backups }}
+    - { name: backups, persistentVolumeClaim: { claimName: {{ include "firecloud.fullname" $root }}-backups } }
+    {{- end }}
     - name: secret
       secret: { secretName: {{ quote $root.Values.secretName }}, defaultMode: 0440, items: [{ key: members, path: members }] }
     - { name: tmp, emptyDir: {} }

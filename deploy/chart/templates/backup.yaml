@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ .Release.Name }}-backups
+  name: {{ include "firecloud.fullname" . }}-backups
   annotations: { helm.sh/resource-policy: keep }
 spec:
   accessModes: [ReadWriteOnce]
@@ -11,10 +11,20 @@ spec:
   {{- end }}
   resources: { requests: { storage: {{ .Values.backup.size }} } }
 ---
+{{- $pod := include "firecloud.commandPod" (dict "root" . "args" (list "--version") "backups" true) }}
+# A claim can stay pending until a pod mounts it, so `helm install --wait` would otherwise wait for the first backup.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # The pod template of a Job is immutable, so each template needs its own name.
+  name: {{ include "firecloud.fullname" . }}-bind-{{ sha256sum $pod | trunc 8 }}
+spec:
+  template: {{- $pod | nindent 4 }}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ .Release.Name }}-backup
+  name: {{ include "firecloud.fullname" . }}-backup
 spec:
   schedule: {{ quote .Values.backup.schedule }}
   concurrencyPolicy: Forbid
@@ -28,5 +38,6 @@ spec:
           - action: FailJob
             onExitCodes: { operator: In, values: [1] }
       template:
-        {{- include "firecloud.backupPod" (list . (list "backup" "/backups" "--keep" (toString .Values.backup.keep))) | nindent 8 }}
+        {{- $args := list "backup" "/backups" "--keep" (toString .Values.backup.keep) }}
+        {{- include "firecloud.commandPod" (dict "root" . "args" $args "backups" true) | nindent 8 }}
 {{- end }}

@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "firecloud.fullname" . }}
   labels: {{- include "firecloud.labels" . | nindent 4 }}
 spec:
   # This headless service gives each node a DNS name. The names are published early, because nodes need them to become ready.
@@ -12,12 +12,13 @@ spec:
     - { name: nodes, port: 8808, protocol: UDP }
     - { name: redis, port: 7379, protocol: TCP }
     - { name: sentinel, port: 7479, protocol: TCP }
+    - { name: redis-cluster, port: 7579, protocol: TCP }
     - { name: http, port: 9808, protocol: TCP }
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-redis
+  name: {{ include "firecloud.fullname" . }}-redis
   labels: {{- include "firecloud.labels" . | nindent 4 }}
 spec:
   # This service balances the connections of clients without Sentinel support across the ready nodes.
@@ -29,7 +30,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "firecloud.fullname" . }}
   labels: {{- include "firecloud.labels" . | nindent 4 }}
 spec:
   podSelector: &nodes
@@ -42,11 +43,12 @@ spec:
         - { port: 8808, protocol: UDP }
         - { port: 8908, protocol: UDP }
     - from:
-        - podSelector: { matchLabels: { firecloud-client: "true" } }
+        {{- include "firecloud.clients" . | nindent 8 }}
       ports:
         - { port: 8808, protocol: UDP }
         - { port: 7379, protocol: TCP }
         - { port: 7479, protocol: TCP }
+        - { port: 7579, protocol: TCP }
         - { port: 9808, protocol: TCP }
     - from:
         - namespaceSelector: { matchLabels: { firecloud-monitoring: "true" } }
@@ -56,7 +58,7 @@ spec:
     # A node also sends datagrams to .NET clients, which use any UDP port.
     - to:
         - podSelector: *nodes
-        - podSelector: { matchLabels: { firecloud-client: "true" } }
+        {{- include "firecloud.clients" . | nindent 8 }}
       ports:
         - { protocol: UDP }
     # The destination is open, because the location of the resolver varies.

@@ -2,7 +2,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "firecloud.fullname" . }}
   labels: {{ toJson .Values.prometheus.labels }}
 spec:
   selector:
@@ -16,7 +16,7 @@ spec:
       scheme: https
       tlsConfig:
         ca: { secret: { name: {{ quote .Values.tls.secretName }}, key: ca.crt } }
-        serverName: {{ .Release.Name }}-0.{{ include "firecloud.domain" . }}
+        serverName: {{ include "firecloud.fullname" . }}-0.{{ include "firecloud.domain" . }}
       {{- end }}
       # The alerts and the dashboard select this job.
       relabelings:
@@ -26,7 +26,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "firecloud.fullname" $ }}
   labels: {{ toJson $.Values.prometheus.labels }}
 spec: {{- . | nindent 2 }}
 {{- end }}

@@ -1,11 +1,12 @@
 {{- if .Values.restore.file }}
 {{- $args := list "restore" (print "/backups/" .Values.restore.file) }}
+{{- if .Values.restore.resume }}{{ $args = append $args "--resume" }}{{ end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  generateName: {{ .Release.Name }}-restore-
+  generateName: {{ include "firecloud.fullname" . }}-restore-
 spec:
   backoffLimit: 0
   template:
-    {{- include "firecloud.backupPod" (list . (ternary (append $args "--resume") $args .Values.restore.resume)) | nindent 4 }}
+    {{- include "firecloud.commandPod" (dict "root" . "args" $args "backups" true) | nindent 4 }}
 {{- end }}

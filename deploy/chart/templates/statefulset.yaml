@@ -1,10 +1,10 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "firecloud.fullname" . }}
   labels: {{- include "firecloud.labels" . | nindent 4 }}
 spec:
-  serviceName: {{ .Release.Name }}
+  serviceName: {{ include "firecloud.fullname" . }}
   replicas: 4
   # No pod becomes ready until all members have bootstrapped the cluster.
   podManagementPolicy: Parallel
@@ -14,7 +14,8 @@ spec:
     matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "firecloud.labels" . | nindent 8 }}
+      labels: {{ merge (include "firecloud.labels" . | fromYaml) .Values.podLabels | toJson }}
+      annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "firecloud.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
@@ -63,6 +64,7 @@ spec:
             - { name: control, containerPort: 8908, protocol: UDP }
             - { name: redis, containerPort: 7379, protocol: TCP }
             - { name: sentinel, containerPort: 7479, protocol: TCP }
+            - { name: redis-cluster, containerPort: 7579, protocol: TCP }
             - { name: http, containerPort: 9808, protocol: TCP }
           env:
             - name: FIRECLOUD__NODE
@@ -75,11 +77,12 @@ spec:
             # DNS can still have the address of the previous pod.
             - name: AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - { name: FIRECLOUD__MEMBERS, value: {{ include "firecloud.members" . | quote }} }
+            - { name: FIRECLOUD__MEMBERS, value: {{ include "firecloud.addresses" (list . 8808) | quote }} }
             - { name: FIRECLOUD__STORAGE__DATA_DIR, value: /var/lib/firecloud/data }
             - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }
             - { name: FIRECLOUD__RESP__LISTEN, value: "*:7379" }
             - { name: FIRECLOUD__RESP__SENTINEL__LISTEN, value: "*:7479" }
+            - { name: FIRECLOUD__RESP__CLUSTER__LISTEN, value: "*:7579" }
             - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
             - { name: FIRECLOUD__SECURITY__SECRETS, value: "file:/run/firecloud/secret/members" }
             - { name: FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET, value: "on" }
@@ -124,7 +127,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "firecloud.fullname" . }}
   labels: {{- include "firecloud.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
