@@ -471,7 +471,8 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <summary>
     /// Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.
     /// </summary>
-    public ValueTask DisposeAsync() => _isView ? ValueTask.CompletedTask : Operations.CloseAsync();
+    public ValueTask DisposeAsync() =>
+        _isView ? ValueTask.CompletedTask : ProcessExit.DelayUntilAsync(Operations.CloseAsync().AsTask());
 
     /// <summary>
     /// Starts closing the client and returns without waiting. Prefer <see cref="DisposeAsync"/>, which waits until the client is

@@ -160,6 +160,9 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     private static LinkStatus? GetLinkStatus(int member, TransportStatistics? transport) =>
         transport?.Peers.FirstOrDefault(p => p.Member == member) is { } peer
             ? new LinkStatus(peer.RoundTripMicros, peer.DatagramsOut, peer.Lost, peer.Retransmitted, peer.BytesIn, peer.BytesOut)
+            {
+                InboundLossPercent = peer.InboundLossPercent,
+            }
             : null;
 
     private string? DescribeRoute(int member, TransportStatistics? transport)

@@ -4,6 +4,7 @@ using Firecloud.Client.Keys;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Watches;
 
@@ -37,6 +38,31 @@ internal static class WatchReads
                 Version = result.Chosen,
                 HasExpired = result.HasExpired,
             };
+
+    /// <summary>
+    /// Requests the cluster's ID from a node, and retries indefinitely. The ID that the client has cached is not sufficient,
+    /// because a watch may reach a recreated cluster before the client has noticed the change.
+    /// </summary>
+    public static async Task<ulong> ReadClusterIdAsync(StoreOperations store, CancellationToken stop)
+    {
+        for (var attempt = 0; ; attempt++)
+        {
+            store.ThrowIfClosed();
+            var contacts = store.Nodes.Contacts;
+            var node = contacts[attempt % contacts.Count];
+            try
+            {
+                var call = store.Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), AttemptTimeout, stop);
+                if (await call.ConfigureAwait(false) is ConfigurationReply { ClusterId: not 0 } reply)
+                    return reply.Configuration.GetClusterId(reply.ClusterId);
+            }
+            catch (FirecloudRefusedException)
+            {
+                // The next node may respond.
+            }
+            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+        }
+    }
 
     /// <summary>Reads all watched keys. The result may include keys without a value.</summary>
     public static IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(

@@ -30,8 +30,7 @@ internal static class ClusterChecks
 {
     private const string VersionHint = " It may run an incompatible version, because another node has logged F111.";
     private const long LowDiskBytes = 2L << 30;
-    private const double PacketLossThreshold = 0.05;
-    private const long MinDatagramsForLossCheck = 1000;
+    private const int PacketLossThresholdPercent = 5;
     private const long ClockSkewThresholdMs = 1000;
     private const long RecentRefusalMs = 60 * 60 * 1000;
 
@@ -94,11 +93,25 @@ internal static class ClusterChecks
         var responding = nodes.Where(n => n.Status is not null).ToList();
         return
         [
-            .. nodes.Except(responding).Select(n => DescribeUnresponsiveNode(n, responding)),
+            .. nodes.Except(responding).Select(n => DescribeNonMember(n, responding) ?? DescribeUnresponsiveNode(n, responding)),
             .. FindClusterIdMismatches(responding),
             .. responding.SelectMany(FindNodeFaults),
             .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cluster => FindMembershipFaults([.. cluster], nodes)),
         ];
+    }
+
+    // Returns null if the node may be a member. Only the newest member list counts, because a stale one has replaced members.
+    private static Finding? DescribeNonMember(NodeProbeResult node, List<NodeProbeResult> responding)
+    {
+        var clusters = responding.Select(n => n.Status!).GroupBy(s => s.Cluster);
+        var members = clusters.SelectMany(cluster => cluster.MaxBy(s => (s.Epoch, s.Revision))!.Members).ToList();
+        if (members.Count == 0 || members.Exists(m => HasAddress(m, node.Node)))
+            return null;
+        return new Finding(
+            node.Node,
+            "The node is not responding, and no member has this address.",
+            "If the node was replaced or removed, remove it from --node and FIRECLOUD_NODES."
+        );
     }
 
     private static Finding DescribeUnresponsiveNode(NodeProbeResult node, List<NodeProbeResult> responding) =>
@@ -334,15 +347,12 @@ internal static class ClusterChecks
                     $"Allow UDP traffic from {member.Address[..member.Address.LastIndexOf(':')]} to {node.Node} in all firewalls between the two machines."
                 );
             }
-            if (
-                member.Link is { DatagramsOut: > MinDatagramsForLossCheck } link
-                && (double)link.DatagramsLost / link.DatagramsOut is > PacketLossThreshold and var loss
-            )
+            else if (member.Link is { InboundLossPercent: > PacketLossThresholdPercent and var percent })
             {
                 yield return new Finding(
                     node.Node,
-                    string.Create(CultureInfo.InvariantCulture, $"Packet loss to {member.Address} is {100 * loss:0}%."),
-                    "The packet loss rate is cumulative and includes earlier outages of the remote member. If the rate keeps rising, check the cabling, the link utilization and the MTU."
+                    $"Packet loss from {member.Address} is {percent}%.",
+                    "Check the cabling and the link utilization between the two machines."
                 );
             }
         }

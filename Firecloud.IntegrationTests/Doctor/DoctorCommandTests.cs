@@ -135,7 +135,8 @@ public sealed class DoctorCommandTests
         Assert.Equal(
             (
                 1,
-                "127.0.0.1:1  The node is not responding.\n  Check the end of the node's log, and start the node if it is not running.\n"
+                "127.0.0.1:1  The node is not responding, and no member has this address.\n"
+                    + "  If the node was replaced or removed, remove it from --node and FIRECLOUD_NODES.\n"
             ),
             (report.ExitCode, report.Output)
         );

@@ -70,7 +70,11 @@ internal sealed record LinkStatus(
     long FramesRetransmitted,
     long BytesIn,
     long BytesOut
-);
+)
+{
+    /// <summary>Gets the current packet loss on the direct link from the member, from 0 to 100.</summary>
+    public int InboundLossPercent { get; init; }
+}
 
 /// <summary>The status of a client that has a session with the node.</summary>
 /// <param name="Name">The name of the secret that the client authenticated with, or "clients" for the unnamed secret.</param>

@@ -85,8 +85,8 @@ public sealed class ClusterChecksTests
                 WithSecondMember(CreateMemberStatus(1, "b:1") with { DirectLinkUp = false })
             },
             {
-                "Packet loss to b:1 is 10%",
-                WithSecondMember(CreateMemberStatus(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
+                "Packet loss from b:1 is 10%",
+                WithSecondMember(CreateMemberStatus(1, "b:1") with { Link = new(1, 0, 0, 0, 0, 0) { InboundLossPercent = 10 } })
             },
             { "The node is not voting (state: recovering)", Healthy with { State = "recovering" } },
             { "The node is not voting (state: failed)", Healthy with { State = "failed" } },
@@ -152,6 +152,25 @@ public sealed class ClusterChecksTests
             ("b:1", "The node responds to this command, but is unreachable from a:1."),
             (finding.Address, finding.Problem)
         );
+    }
+
+    [Fact]
+    public void ClusterChecks_ignores_the_datagrams_lost_in_the_past()
+    {
+        var status = WithSecondMember(CreateMemberStatus(1, "b:1") with { Link = new(1, 2000, 1000, 0, 0, 0) });
+        Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", status)]));
+    }
+
+    [Fact]
+    public void ClusterChecks_does_not_advise_starting_a_replaced_member()
+    {
+        var stale = Healthy with { Members = [.. Healthy.Members, CreateMemberStatus(2, "old:1") with { Reachable = false }] };
+        var findings = ClusterChecks.FindProblems([
+            CreateProbeResult("a:1", stale),
+            CreateProbeResult("b:1", Healthy with { Epoch = 5 }),
+            CreateProbeResult("old:1", null),
+        ]);
+        Assert.Contains("remove it from --node", Assert.Single(findings).Remedy, StringComparison.Ordinal);
     }
 
     [Fact]

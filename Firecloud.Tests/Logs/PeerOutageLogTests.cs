@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using Akka.Event;
+using Firecloud.Client;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Logs;
 using Xunit;
@@ -11,12 +12,7 @@ public sealed class PeerOutageLogTests
     [Fact]
     public async Task Node_logs_a_peer_outage_once_despite_repeated_connection_attempts()
     {
-        var logger = $"{typeof(RecordingLog).FullName}, {typeof(RecordingLog).Assembly.GetName().Name}";
-        await using var cluster = await InProcessCluster.StartAsync(
-            settings: $$"""
-            akka { loglevel = INFO, stdout-loglevel = INFO, stdout-logger-class = "{{logger}}", loggers = ["{{logger}}"] }
-            """
-        );
+        await using var cluster = await StartClusterAsync();
         var peer = cluster.GetEndpoint(3);
 
         // Close the sessions gracefully, because Akka.Remote reconnects only after its association has ended.
@@ -35,6 +31,35 @@ public sealed class PeerOutageLogTests
             Assert.Single(lines, line => line.StartsWith("F106", StringComparison.Ordinal));
             Assert.All(lines, line => Assert.Matches(@"^F\d{3} ", line));
         }
+    }
+
+    [Fact]
+    public async Task Node_logs_a_closed_client_as_disconnected()
+    {
+        // The long timeout prevents a pause of the test process from making the client unreachable.
+        await using var cluster = await StartClusterAsync([1], "akka.remote.firecloud-udp.advanced.unreachable-after = 30 s");
+        var log = Assert.IsType<RecordingLog>(cluster.System(0).Settings.StdoutLogger);
+        var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+
+        await client.DisposeAsync();
+
+        await Polling.UntilAsync(() => HasLogged("F128"));
+        Assert.False(HasLogged("F106"));
+
+        bool HasLogged(string id) =>
+            log.GetLinesSinceReachable("firecloud-client").Exists(line => line.StartsWith(id, StringComparison.Ordinal));
+    }
+
+    private static Task<InProcessCluster> StartClusterAsync(int[]? votes = null, string settings = "")
+    {
+        var logger = $"{typeof(RecordingLog).FullName}, {typeof(RecordingLog).Assembly.GetName().Name}";
+        return InProcessCluster.StartAsync(
+            votes,
+            $$"""
+            akka { loglevel = INFO, stdout-loglevel = INFO, stdout-logger-class = "{{logger}}", loggers = ["{{logger}}"] }
+            {{settings}}
+            """
+        );
     }
 
     private sealed class RecordingLog : AkkaLog

@@ -91,8 +91,11 @@ internal sealed class LinkSessions : ISessionOwner
         _budget.Close();
         Handshake.OnSessionEnded(nowUs);
         _peer.OnSessionEnded();
-        if (wasReachable)
-            OnReachability(false, TimeSpan.FromMicroseconds(Math.Max(0, nowUs - session.LastRoundTripUs)));
+        if (wasReachable && _peer.AkkaAddress is { } address)
+        {
+            var silentFor = TimeSpan.FromMicroseconds(Math.Max(0, nowUs - session.LastRoundTripUs));
+            _node.Events.OnUnreachable(new PeerUnreachable(address, silentFor), _peer.Key, session.IsClosedByPeer);
+        }
         if (reconnect && (isInUse || PendingAssociations.HasPending))
             Handshake.Start(nowUs);
     }

@@ -53,7 +53,7 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             if (_isStopped)
                 return;
             if (_sources.TryGetValue(change.Peer, out var previous) && previous != source)
-                PublishUnreachable(new PeerUnreachable(change.Peer, TimeSpan.Zero));
+                PublishUnreachable(new PeerUnreachable(change.Peer, TimeSpan.Zero), isClosedByPeer: false);
             _sources[change.Peer] = source;
             PeerDirectory.For(system).SetReachable(change.Peer, true);
             log.Info("F104 Peer {Peer} is reachable over UDP.", change.Peer);
@@ -61,14 +61,14 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         }
     }
 
-    public void OnUnreachable(PeerUnreachable change, PeerKey source)
+    public void OnUnreachable(PeerUnreachable change, PeerKey source, bool isClosedByPeer = false)
     {
         lock (_sources)
         {
             if (_isStopped || !IsCurrent(change.Peer, source))
                 return;
             _sources.Remove(change.Peer);
-            PublishUnreachable(change);
+            PublishUnreachable(change, isClosedByPeer);
         }
     }
 
@@ -129,15 +129,21 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         );
     }
 
-    private void PublishUnreachable(PeerUnreachable change)
+    private void PublishUnreachable(PeerUnreachable change, bool isClosedByPeer)
     {
         PeerDirectory.For(system).SetReachable(change.Peer, false);
         TryMarkReported(change.Peer);
-        GetOutageLogger(change.Peer)(
-            "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. The last round trip was {SilentMs:0} ms ago.",
-            change.Peer,
-            change.SilentFor.TotalMilliseconds
-        );
+        if (isClosedByPeer && IsOutageRoutine(change.Peer))
+            log.Info("F128 Peer {Peer} has disconnected.", change.Peer);
+        else
+        {
+            GetOutageLogger(change.Peer)(
+                "F106 Peer {Peer} is unreachable over UDP: it has disconnected or stopped responding. "
+                    + "The last round trip was {SilentMs:0} ms ago.",
+                change.Peer,
+                change.SilentFor.TotalMilliseconds
+            );
+        }
         system.EventStream.Publish(change);
     }
 

@@ -151,6 +151,9 @@ internal sealed record PeerStatistics(Address? Peer, string EndPoint)
     /// <summary>Gets whether the peer is a member from which this node receives datagrams directly.</summary>
     public bool DirectLinkUp { get; init; }
 
+    /// <summary>Gets the current packet loss on the direct link from the member, from 0 to 100.</summary>
+    public int InboundLossPercent { get; init; }
+
     /// <summary>Gets whether the peer is a member to which a route is known.</summary>
     public bool RouteKnown { get; init; }
 

@@ -192,6 +192,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
             RouteKnown = path.IsKnown,
             Relays = path.RelayNames(overlay.Members),
             DirectLinkUp = IsDirectLinkUp(member),
+            InboundLossPercent = overlay.Router.GetInboundLossPercent(member),
         };
     }
 

@@ -28,6 +28,7 @@ internal sealed class Router
     private readonly ulong _bootId;
     private readonly Random _random;
     private readonly LinkStates _links;
+    private readonly ProbeLoss[] _losses;
     private readonly RoutePath[] _routes;
     private readonly RoutePath[] _reportedRoutes;
     private readonly Queue<RouteChange> _changes = new();
@@ -61,6 +62,7 @@ internal sealed class Router
         _bootId = bootId;
         _random = random;
         _links = new LinkStates(self, count, settings);
+        _losses = new ProbeLoss[count];
         _routes = new RoutePath[count];
         _reportedRoutes = new RoutePath[count];
         _confirmedSequences = new long[count];
@@ -117,6 +119,9 @@ internal sealed class Router
     /// <inheritdoc cref="LinkStates.GetReportedMultiplier"/>
     public int GetReportedMultiplier(int member) => _links.GetReportedMultiplier(member);
 
+    /// <summary>Returns the current packet loss on the direct link from a member. This method is thread-safe.</summary>
+    public int GetInboundLossPercent(int member) => _losses[member].Percent;
+
     /// <summary>Applies link timeouts, recomputes the routes and schedules the next probe.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="pauseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
@@ -172,8 +177,10 @@ internal sealed class Router
     {
         if (!ProbePayload.IsValid(payload, sender, _count))
             return false;
+        var senderReport = ProbePayload.ReadAt(payload, 0, nowUs).Report;
+        _losses[sender].OnProbe(senderReport.BootId, senderReport.Sequence);
         // Ignore the probe unless the sender's own report is new, because a replayed probe does not prove that the link is up.
-        if (!_links.TryUpdate(sender, ProbePayload.ReadAt(payload, 0, nowUs).Report, nowUs))
+        if (!_links.TryUpdate(sender, senderReport, nowUs))
             return true;
         _links.OnReceivedFrom(sender, nowUs);
         for (var i = 1; i < payload[0]; i++)

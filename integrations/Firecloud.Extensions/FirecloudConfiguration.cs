@@ -1,5 +1,7 @@
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Client.Keys;
+using Firecloud.Client.Watches;
 using Microsoft.Extensions.Configuration;
 
 namespace Firecloud.Extensions;
@@ -41,6 +43,7 @@ internal sealed class FirecloudConfigurationSource(
         private readonly TaskCompletionSource<bool> _initialLoad = new(); // The result is false if the watch failed first.
         private volatile FirecloudClient? _client;
         private volatile string? _failure;
+        private Task _watch = Task.CompletedTask;
 
         public IEnumerable<string> Errors => _failure is { } failure ? [failure] : _client?.Watches.Stalled.Values ?? [];
 
@@ -53,7 +56,7 @@ internal sealed class FirecloudConfigurationSource(
                 var client = options.CreateClient(null);
                 var stop = _stopSource.Token;
                 _client = client;
-                _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
+                _watch = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
             }
             var hasEnded = _initialLoad.Task.Wait((int)Math.Min(startupTimeout.TotalMilliseconds, int.MaxValue));
             if (hasEnded && _initialLoad.Task.Result)
@@ -80,6 +83,7 @@ internal sealed class FirecloudConfigurationSource(
                 return;
             _stopSource.Cancel();
             _stopSource.Dispose();
+            _ = ProcessExit.DelayUntilAsync(_watch).AsTask(); // The watch closes the client.
         }
 
         // Triggers the configuration reload token and catches exceptions from its callbacks, so that a failing callback does not
@@ -94,6 +98,16 @@ internal sealed class FirecloudConfigurationSource(
             {
                 client.Log.ReportError($"A callback failed when the configuration '{prefix}' changed. {e.Message}", e);
             }
+        }
+
+        private void ReportRecreatedCluster(FirecloudClient client)
+        {
+            var failure =
+                $"The configuration '{prefix}' keeps its last settings, because the cluster was recreated without them. "
+                + "Restore a backup or write the settings again.";
+            if (_failure is null)
+                client.Log.ReportError(failure);
+            _failure = failure;
         }
 
         // A Redis-style hash maps to a configuration section with one setting per field.
@@ -131,6 +145,8 @@ internal sealed class FirecloudConfigurationSource(
             // that the key received last wins if several keys differ only in case.
             var data = new OrderedDictionary<string, (string, string)[]>(StringComparer.Ordinal);
             var isComplete = false;
+            var clusterId = 0UL;
+            var loadedClusterId = 0UL; // The cluster that supplied the settings in effect.
             try
             {
                 await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
@@ -152,11 +168,19 @@ internal sealed class FirecloudConfigurationSource(
                             isComplete = false;
                             break;
                         default:
+                            clusterId = await WatchReads.ReadClusterIdAsync(client.Operations, stop).ConfigureAwait(false);
                             isComplete = true;
                             break;
                     }
                     if (!isComplete)
                         continue; // Keep the previous settings until the listing of all keys is complete.
+                    if (clusterId != loadedClusterId && data.Count == 0 && Data.Count > 0)
+                    {
+                        ReportRecreatedCluster(client);
+                        continue;
+                    }
+                    loadedClusterId = clusterId;
+                    _failure = null;
                     var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
                     foreach (var (key, value) in data.Values.SelectMany(values => values))
                         settings[key] = value;
