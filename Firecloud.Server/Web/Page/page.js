@@ -328,6 +328,8 @@ function showNodes() {
             reason && h("p", { class: "soft" }, reason),
             ...(s?.streams ?? []).map(stream => h("p", { class: "soft" }, describeStream(stream))),
             h("dl", null, detailRow("Votes", n.votes),
+                detailRow("Zone", s?.zone),
+                detailRow("Version", s?.version),
                 detailRow("Shards owned", s && c.shardsOwned !== undefined
                     ? `${c.shardsOwned} of ${s.scaleOut?.cells.find(cell => cell.id === s.scaleOut.cell)?.shards ?? s.shards}` : null),
                 detailRow("Keys", c.keys?.toLocaleString("en")),
