@@ -1,4 +1,5 @@
 using System.Security.Cryptography;
+using System.Text;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Watches;
 using Firecloud.Protocol.Model;
@@ -12,6 +13,7 @@ namespace Firecloud.Client.Locks;
 internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+    private static readonly string HolderPrefix = $"{Environment.MachineName} pid {Environment.ProcessId} ";
 
     private readonly StoreKey _key = StoreKey.ForLock(name);
     private bool _mayBeAcquired; // True if an attempt acquired the lock or had an unknown outcome.
@@ -31,9 +33,9 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
 
     private Operation Renewal => WithLease(LockOperations.Renew(holder));
 
-    /// <summary>Creates a lock key with a new random holder name.</summary>
+    /// <summary>Creates a lock key whose holder name consists of the host, the process ID and a new random ID.</summary>
     public static LockKey Create(StoreKey name, LockOptions options) =>
-        new(name, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
+        new(name, Encoding.UTF8.GetBytes(HolderPrefix + RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
         {
             IsWatched = options.Watch,
         };

@@ -72,6 +72,14 @@ public sealed class LockNamespaceTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Holder_name_starts_with_the_host_and_the_process_ID()
+    {
+        await using var held = await LockAsync(Name);
+        var holder = (await _client.GetAsync(StoreKey.ForLock(Name)))!.Text;
+        Assert.StartsWith($"{Environment.MachineName} pid {Environment.ProcessId} ", holder, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Held_lock_is_absent_from_listings_exports_and_backups()
     {
         await using var redis = await _cluster.ConnectAsync();
