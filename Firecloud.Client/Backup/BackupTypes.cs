@@ -64,6 +64,19 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
 
     /// <summary>Returns a Put operation that recreates the record.</summary>
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };
+
+    /// <summary>Returns an operation that recreates the record unless its key has a value.</summary>
+    internal Operation ToPutIfAbsent()
+    {
+        var put = ToPut();
+        var update = new Update
+        {
+            If = UpdateCondition.Absent,
+            Change = UpdateChange.Set,
+            Expiry = put.ExpiresAt == 0 ? ExpiryRule.None : ExpiryRule.At,
+        };
+        return put with { Kind = OperationKind.Update, Update = update };
+    }
 }
 
 /// <summary>Identifies the cluster from which a backup was taken.</summary>

@@ -23,6 +23,8 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 
     public bool IsSource { get; init; }
 
+    public bool KeepsExistingKeys { get; init; }
+
     public double Fraction => 0;
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
@@ -46,7 +48,7 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
         sourceEpoch == 0 || IgnoresVersions ? Task.CompletedTask : _epoch.RaiseAboveAsync(sourceEpoch, stop);
 
     public Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) =>
-        new RecordLoader(client, step, stop).WriteAsync(records);
+        new RecordLoader(client, step, stop) { KeepsExistingKeys = KeepsExistingKeys }.WriteAsync(records);
 
     public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) =>
         new RecordLoader(client, step, stop).DeleteAsync(keys);

@@ -208,13 +208,8 @@ internal static class FirecloudBackup
     )
     {
         var summary = Verify(file, progress, cancellationToken);
-        if (summary.Header.IsPartial && !allowsPartial)
-        {
-            throw new FirecloudRefusedException(
-                $"The backup is partial and lacks {summary.Header.MissingShards.Count} of {summary.Header.Shards} shards, "
-                    + "so nothing was written. Use a full backup, or --partial to restore it anyway."
-            );
-        }
+        if (!allowsPartial)
+            ThrowIfPartial(summary.Header);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckLimits(summary, cluster);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
@@ -323,6 +318,17 @@ internal static class FirecloudBackup
 
     // Returns the current time truncated to milliseconds, which is the precision of the backup format.
     private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
+
+    internal static void ThrowIfPartial(BackupHeader header)
+    {
+        if (header.IsPartial)
+        {
+            throw new FirecloudRefusedException(
+                $"The backup is partial and lacks {header.MissingShards.Count} of {header.Shards} shards, "
+                    + "so nothing was written. Use a full backup, or --partial to restore it anyway."
+            );
+        }
+    }
 
     /// <summary>Throws if the cluster would refuse a key or a value of the backup.</summary>
     internal static void CheckLimits(BackupSummary summary, ClusterView cluster)

@@ -29,6 +29,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     /// </summary>
     public bool RestoresCell { get; init; }
 
+    /// <inheritdoc cref="ITransferTarget.KeepsExistingKeys"/>
+    public bool KeepsExistingKeys { get; init; }
+
     /// <summary>
     /// Writes records that a <see cref="ChunkValidator"/> has accepted, and then reports the progress step as complete.
     /// </summary>
@@ -132,7 +135,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         throw new FirecloudOutcomeUnknownException($"The key {name} could not be written: {failure.Message}");
     }
 
-    // Retrying after an unknown outcome is safe, because no other client is expected to write these keys.
+    // Retrying after an unknown outcome is safe, because a write is either conditional or meant to replace any value.
     private bool IsRetried(OperationResult result) =>
         result.Reason is not (RefusalCode.BadRequest or RefusalCode.PermissionDenied)
         && !stop.IsCancellationRequested
@@ -171,7 +174,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             var key = new Key(source.Current.Key);
             yield return (
                 key,
-                record.IsChunk ? await BuildAsync(key, source).ConfigureAwait(false) : Mark(record.ToPut(), record)
+                record.IsChunk ? await BuildAsync(key, source).ConfigureAwait(false) : Mark(CreateWrite(record), record)
             );
         }
     }
@@ -186,7 +189,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var builder = new TreeBuilder(_cluster.Limits);
         var restore = new TreeRestore(client.Transactions.Context, key);
         BackupRegistration? registration = null;
-        var put = first.ToPut();
+        var put = CreateWrite(first);
         var pages = BuildPagesAsync().GetAsyncEnumerator(CancellationToken.None);
         await using var disposal = pages.ConfigureAwait(false);
         // Create a bulk writer only if there are pages to write, because it costs more than writing a small list.
@@ -280,10 +283,12 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             );
     }
 
+    private Operation CreateWrite(BackupRecord record) => KeepsExistingKeys ? record.ToPutIfAbsent() : record.ToPut();
+
     private Operation Mark(Operation put, BackupRecord record) =>
         put with
         {
-            IsBulk = true,
+            IsBulk = put.Kind == OperationKind.Put, // The wire format has no such flag for an update.
             IsRestore = RestoresCell,
             ExpectedVersion = RestoresCell ? record.Version : default,
         };

@@ -25,6 +25,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>Gets the number of records that have been passed to the target.</summary>
     public long WrittenRecords { get; private set; }
 
+    /// <summary>Gets the number of keys that the comparison has selected for writing.</summary>
+    public long SelectedKeys => Count(KeyStatus.Missing) + (target.KeepsExistingKeys ? 0 : Count(KeyStatus.Different));
+
     /// <summary>Returns the number of keys for which the comparison had the given result.</summary>
     public long Count(KeyStatus status) => _counts[(int)status];
 
@@ -32,9 +35,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     public Task CheckAsync(IProgress<BulkProgress>? progress) =>
         ReadAsync(source, "check", progress, each => Measure(each.Record));
 
-    /// <summary>
-    /// Buffers the source, compares it with the target, and marks the keys that are missing or different for writing.
-    /// </summary>
+    /// <summary>Buffers the source, compares it with the target, and selects the keys to write.</summary>
     public async Task CompareAsync(SizeLimits limits, TimeProvider time, IProgress<BulkProgress>? progress)
     {
         using EntrySorter sourceKeys = new(),
@@ -91,7 +92,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         var isDeleting = false;
         var step = new ProgressStep(stepName, progress)
         {
-            Total = Count(KeyStatus.Missing) + Count(KeyStatus.Different),
+            Total = SelectedKeys,
             GetFraction = () => _totalBytes == 0 ? 0 : (double)bytes / _totalBytes,
         };
         try
@@ -192,7 +193,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         }
         else if (inSource is { } summary && summary.IsLive(nowMs))
         {
-            _selected![summary.Position] = true;
+            _selected![summary.Position] = !isInTarget || !target.KeepsExistingKeys;
             Report(isInTarget ? KeyStatus.Different : KeyStatus.Missing, key, isInTarget ? difference : "");
         }
         // Do not report an unsupported Redis key as extra. It could never be imported, so an export must not delete it.

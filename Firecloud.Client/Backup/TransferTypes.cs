@@ -18,6 +18,9 @@ internal interface ITransferSource
 /// <summary>A store to which a <see cref="Transfer"/> writes.</summary>
 internal interface ITransferTarget : ITransferSource
 {
+    /// <summary>Gets a value indicating whether a key is written only if it is absent at the time of the write.</summary>
+    bool KeepsExistingKeys => false;
+
     /// <summary>Returns the reason why the client may not access a key of the target, or null if none is known.</summary>
     string? GetDenial(byte[] key) => null;
 

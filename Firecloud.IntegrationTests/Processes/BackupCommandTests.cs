@@ -1,5 +1,6 @@
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -23,6 +24,35 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
 
         Assert.Contains("lacks tree", (await RunAsync(1, "backup", _directory)).Output, StringComparison.Ordinal);
         await node.Client.DeleteAsync("tree");
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Restore_with_a_prefix_changes_neither_existing_keys_nor_other_keys_nor_the_epoch()
+    {
+        StoreKey[] keys = ["p:changed", "p:deleted", "other", StoreKey.FromStored(DatabaseKeys.ToKey(3, [.. "p:3"u8]))];
+        foreach (var key in keys)
+            await node.Client.PutAsync(key, "old");
+        var file = (await FirecloudBackup.BackupAsync(node.Client, _directory)).File;
+        var epoch = (await ClusterView.FetchAsync(node.Client, default)).Configuration.Epoch;
+        await DeleteAllAsync();
+        await node.Client.PutAsync("p:changed", "new");
+
+        await RunAsync(3, "restore", file, "--prefix", "typo:");
+        Assert.Equal("new - - -", await RestoreAsync("--prefix", "p:", "--dry-run"));
+        Assert.Equal("new old - -", await RestoreAsync("--prefix", "p:"));
+        Assert.Equal("old old old -", await RestoreAsync("--database", "0", "--force"));
+        Assert.Equal("old old old old", await RestoreAsync("--prefix", "p:", "--database", "3"));
+        Assert.Equal(epoch, (await ClusterView.FetchAsync(node.Client, default)).Configuration.Epoch);
+        await DeleteAllAsync();
+
+        Task DeleteAllAsync() => Task.WhenAll(keys.Select(key => node.Client.DeleteAsync(key)));
+
+        async Task<string> RestoreAsync(params string[] arguments)
+        {
+            await RunAsync(0, ["restore", file, .. arguments]);
+            var entries = await Task.WhenAll(keys.Select(key => node.Client.GetAsync(key)));
+            return string.Join(' ', entries.Select(entry => entry?.Text ?? "-"));
+        }
     }
 
     [Fact]

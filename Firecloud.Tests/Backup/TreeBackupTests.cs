@@ -31,6 +31,35 @@ public sealed class TreeBackupTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact, Trait("Category", "Extended")]
+    public async Task Prefix_restore_recreates_missing_keys_but_keeps_those_written_after_the_comparison()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], SmallPages);
+        await using var client = await ConnectAsync(cluster);
+        await ImportAsync(client, Samples);
+        await client.PutAsync("string", "old");
+        using var reader = new BackupReader((await FirecloudBackup.BackupAsync(client, _directory)).File);
+        foreach (var record in Samples)
+            await client.DeleteAsync(record.Key);
+        await client.DeleteAsync("string");
+
+        var view = await ClusterView.FetchAsync(client, default);
+        var target = new ClusterKeys(client, view, default) { IgnoresVersions = true, KeepsExistingKeys = true };
+        using var transfer = new Transfer(new BackupSource(reader, [], default), target, default);
+        await transfer.CompareAsync(view.Limits, client.Time, null);
+        string[] rewritten = ["string", .. Counts.Select(count => $"SetTree{count}")];
+        foreach (var key in rewritten)
+            await client.PutAsync(key, "new");
+        await transfer.WriteAsync("restore", deletesExtraKeys: false, null);
+
+        foreach (var key in rewritten)
+        {
+            Assert.Equal("new", (await client.GetAsync(key))!.Text);
+            await client.DeleteAsync(key);
+        }
+        AssertEqual(Samples.Where(record => record.ValueKind != ValueKind.SetTree), await ExportAsync(client));
+    }
+
+    [Fact, Trait("Category", "Extended")]
     public async Task Restore_rebuilds_B_trees_for_the_target_page_size_and_resumes_only_if_their_elements_are_unchanged()
     {
         await using var source = await InProcessCluster.StartAsync([1]);

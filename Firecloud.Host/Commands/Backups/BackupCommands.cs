@@ -168,7 +168,8 @@ internal static class BackupCommands
         };
         var command = CreateCommand(
             "restore",
-            "Restore a backup into an empty, running cluster. The file is verified before any key is written.",
+            "Restore a backup into an empty, running cluster, or only the missing keys of a prefix or a database. "
+                + "The file is verified before any key is written.",
             nodes,
             json,
             file
@@ -180,6 +181,20 @@ internal static class BackupCommands
         };
         var partial = new Option<bool>("--partial") { Description = "Accept a partial backup that lacks some of the shards." };
         var resume = new Option<bool>("--resume") { Description = "Complete an interrupted restore of the same file." };
+        var prefix = new Option<string?>("--prefix")
+        {
+            Description = "Restore only the missing keys that have this prefix. The cluster can be in use.",
+        };
+        var database = new Option<int?>("--database")
+        {
+            Description = "Restore only the missing keys of this Redis database. With --prefix, the default is 0.",
+            HelpName = "N",
+        };
+        database.AcceptOnlyFromAmong([.. DatabaseKeys.Numbers.Select(number => $"{number}")]);
+        command.Options.Add(prefix);
+        command.Options.Add(database);
+        foreach (var option in TransferCommand.RestoreOptions)
+            command.Options.Add(option);
         command.Options.Add(force);
         command.Options.Add(resume);
         command.Options.Add(cell);
@@ -189,35 +204,63 @@ internal static class BackupCommands
         {
             if (result.GetResult(cell) is not null && result.GetValue(ignoreVersions))
                 result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
+            var selectsKeys = result.GetResult(prefix) is not null || result.GetResult(database) is not null;
+            if (selectsKeys && result.GetResult(cell) is not null)
+                result.AddError("--cell restores all keys of a cell. Omit --prefix and --database.");
+            foreach (var option in TransferCommand.RestoreOptions)
+            {
+                if (!selectsKeys && result.GetResult(option) is { Implicit: false })
+                    result.AddError($"{option.Name} requires --prefix or --database.");
+            }
         });
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
-                {
-                    var summary = await BackupStreams.ReadAsync(
-                        parseResult.GetValue(file)!,
-                        path =>
-                            parseResult.GetValue(cell) is { } lost
-                                ? new CellRestore(client, lost)
-                                {
-                                    AllowsOtherCluster = parseResult.GetValue(force),
-                                    AllowsPartial = parseResult.GetValue(partial),
-                                }.RunAsync(path, progress, cancellationToken)
-                                : FirecloudBackup.RestoreAsync(
-                                    client,
-                                    path,
-                                    parseResult.GetValue(force),
-                                    parseResult.GetValue(ignoreVersions),
-                                    parseResult.GetValue(resume),
-                                    parseResult.GetValue(partial),
-                                    progress,
-                                    cancellationToken
-                                ),
-                        cancellationToken
-                    );
-                    return () =>
-                        PrintSummary(parseResult.GetValue(json), $"Restored {FormatSize(summary)} from {summary.File}", summary);
-                })
+                parseResult.GetValue(prefix) is not null || parseResult.GetValue(database) is not null
+                    ? TransferAsync(
+                        parseResult,
+                        nodes,
+                        json,
+                        new(parseResult, parseResult.GetValue(file)!, cancellationToken)
+                        {
+                            Restore = new PrefixRestore(
+                                parseResult.GetValue(database) ?? 0,
+                                parseResult.GetValue(prefix) ?? "",
+                                parseResult.GetValue(force),
+                                parseResult.GetValue(partial)
+                            ),
+                            IgnoresVersions = parseResult.GetValue(ignoreVersions),
+                        }
+                    )
+                    : RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
+                    {
+                        var summary = await BackupStreams.ReadAsync(
+                            parseResult.GetValue(file)!,
+                            path =>
+                                parseResult.GetValue(cell) is { } lost
+                                    ? new CellRestore(client, lost)
+                                    {
+                                        AllowsOtherCluster = parseResult.GetValue(force),
+                                        AllowsPartial = parseResult.GetValue(partial),
+                                    }.RunAsync(path, progress, cancellationToken)
+                                    : FirecloudBackup.RestoreAsync(
+                                        client,
+                                        path,
+                                        parseResult.GetValue(force),
+                                        parseResult.GetValue(ignoreVersions),
+                                        parseResult.GetValue(resume),
+                                        parseResult.GetValue(partial),
+                                        progress,
+                                        cancellationToken
+                                    ),
+                            cancellationToken
+                        );
+                        return () =>
+                            PrintSummary(
+                                parseResult.GetValue(json),
+                                $"Restored {FormatSize(summary)} from {summary.File}",
+                                summary
+                            );
+                    })
         );
         return command;
     }

@@ -7,10 +7,11 @@ using Firecloud.Client.Backup;
 using Firecloud.Host.Migration;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands.Backups;
 
-/// <summary>Runs an import, or an export to Redis, and prints the <see cref="Transfer"/> report.</summary>
+/// <summary>Runs an import, an export to Redis or the restore of a prefix, and prints the report.</summary>
 /// <param name="parsed">The command line.</param>
 /// <param name="name">The file or URL.</param>
 /// <param name="stop">A token that cancels the command.</param>
@@ -46,11 +47,21 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         Description = "Delete the keys that only the target has, within the prefixes or databases.",
     };
 
+    private static readonly Option<bool> RestoreDryRun = new("--dry-run")
+    {
+        Description = "With --prefix or --database, list the missing and different keys, and write nothing.",
+    };
+
     private readonly bool _json = parsed.GetValue(ClientCommands.JsonOption);
 
     public static Option[] FileOptions => [Etcd, Prefix];
 
     public static Option[] ComparisonOptions => [DryRun, Verify, Skip, Overwrite, Delete];
+
+    public static Option[] RestoreOptions => [RestoreDryRun, Skip];
+
+    /// <summary>Gets the settings of <c>restore --prefix</c>, or null for another command.</summary>
+    public PrefixRestore? Restore { get; init; }
 
     public bool IsExport { get; init; }
 
@@ -58,7 +69,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     public bool HasStartedWriting { get; private set; }
 
-    private bool IsLines => !RedisOptions.IsUrl(name) && !parsed.GetValue(Etcd);
+    private bool IsLines => Restore is null && !RedisOptions.IsUrl(name) && !parsed.GetValue(Etcd);
 
     // True if the source is compared with the target's existing keys. A JSON Lines import skips the comparison unless an option
     // requires it, because comparing reads the whole target even for a small file.
@@ -90,6 +101,8 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
     public async Task<Func<int>> RunAsync(FirecloudClient client)
     {
         var cluster = await ClusterView.FetchAsync(client, stop);
+        if (Restore is not null)
+            return await RestoreAsync(client, cluster, Restore);
         if (RedisOptions.IsUrl(name))
         {
             var (connection, databases) = RedisOptions.Parse(parsed, name);
@@ -97,7 +110,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             await session.ConnectAsync().WaitAsync(stop);
             var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = IsExport };
             var keys = SelectKeys(redis.Prefixes);
-            return await (IsExport ? TransferAsync(keys, redis) : TransferAsync(redis, keys));
+            return await (IsExport ? TransferAsync(client, cluster, keys, redis) : TransferAsync(client, cluster, redis, keys));
         }
         await using var input = OpenInput();
         var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(Prefix) ?? "");
@@ -106,7 +119,13 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             : new EtcdSource(input, prefix, stop);
         try
         {
-            return await TransferAsync(file, SelectKeys((file as LinesSource)?.StoredPrefixes ?? [prefix]), input.CanSeek);
+            return await TransferAsync(
+                client,
+                cluster,
+                file,
+                SelectKeys((file as LinesSource)?.StoredPrefixes ?? [prefix]),
+                input.CanSeek
+            );
         }
         catch (ImportLineException e)
         {
@@ -124,16 +143,6 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
                 IgnoresVersions = IgnoresVersions,
                 IsSource = IsExport,
             };
-
-        async Task<Func<int>> TransferAsync(ITransferSource source, ITransferTarget target, bool canReadTwice = false)
-        {
-            using var transfer = new Transfer(source, target, stop);
-            if (Compares)
-                await ShowProgressAsync(progress => transfer.CompareAsync(cluster.Limits, client.Time, progress));
-            else if (canReadTwice)
-                await ShowProgressAsync(transfer.CheckAsync);
-            return await ReportAndWriteAsync(transfer);
-        }
     }
 
     // Matches HOST:PORT, a StackExchange.Redis connection string such as HOST,password=x, and [USER]:PASSWORD@HOST.
@@ -142,21 +151,62 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
 
+    private async Task<Func<int>> RestoreAsync(FirecloudClient client, ClusterView cluster, PrefixRestore restore)
+    {
+        var storedPrefix = DatabaseKeys.ToKey(restore.Database, Encoding.UTF8.GetBytes(restore.Prefix));
+        Func<int>? print = null;
+        await BackupStreams.ReadAsync(name, RestoreFileAsync, stop);
+        return print!;
+
+        async Task<BackupSummary> RestoreFileAsync(string path)
+        {
+            using var reader = new BackupReader(path);
+            if (!restore.AllowsPartial)
+                FirecloudBackup.ThrowIfPartial(reader.Header);
+            var target = new ClusterKeys(client, cluster, stop)
+            {
+                Prefixes = [storedPrefix],
+                // The cluster that was backed up already issues higher versions than those in the backup.
+                IgnoresVersions = IgnoresVersions || reader.Header.ClusterId == cluster.ClusterId,
+                KeepsExistingKeys = !restore.Overwrites,
+            };
+            print = await TransferAsync(client, cluster, new BackupSource(reader, storedPrefix, stop), target);
+            return reader.Summary!;
+        }
+    }
+
+    private async Task<Func<int>> TransferAsync(
+        FirecloudClient client,
+        ClusterView cluster,
+        ITransferSource source,
+        ITransferTarget target,
+        bool canReadTwice = false
+    )
+    {
+        using var transfer = new Transfer(source, target, stop);
+        if (Compares)
+            await ShowProgressAsync(progress => transfer.CompareAsync(cluster.Limits, client.Time, progress));
+        else if (canReadTwice)
+            await ShowProgressAsync(transfer.CheckAsync);
+        return await ReportAndWriteAsync(transfer);
+    }
+
     private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer)
     {
         var verifies = parsed.GetValue(Verify);
         var deletes = parsed.GetValue(Delete);
-        var isDryRun = parsed.GetValue(DryRun);
-        var overwrites = IsLines || parsed.GetValue(Overwrite);
+        var isDryRun = parsed.GetValue(DryRun) || parsed.GetValue(RestoreDryRun);
+        var unlisted = Restore is null ? KeyStatus.Missing : KeyStatus.Extra;
+        var overwrites = Restore?.Overwrites ?? (IsLines || parsed.GetValue(Overwrite));
         foreach (var (status, key, reason) in transfer.ReadFindings())
         {
             var needsConsent = status == KeyStatus.Unsupported || (status == KeyStatus.Different && !overwrites);
-            if (verifies || needsConsent || (isDryRun && status != KeyStatus.Missing))
+            if (verifies || needsConsent || (isDryRun && status != unlisted))
                 Printer.PrintFinding(_json, GetName(status), key, reason);
         }
         var different = transfer.Count(KeyStatus.Different);
         var extra = transfer.Count(KeyStatus.Extra);
-        var toWrite = different + transfer.Count(KeyStatus.Missing);
+        var toWrite = transfer.SelectedKeys;
         var unaccepted = parsed.GetValue(Skip) ? 0 : transfer.Count(KeyStatus.Unsupported);
         if (verifies)
         {
@@ -168,7 +218,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         List<string> refusals = [];
         if (unaccepted > 0)
             refusals.Add($"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.");
-        if (different > 0 && !overwrites)
+        if (different > 0 && !overwrites && Restore is null)
             refusals.Add($"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.");
         if (deletes && extra > 0 && toWrite + transfer.Count(KeyStatus.Equal) == 0)
             refusals.Add("The source has no keys to copy, so --delete-extra would delete all keys. Check the source.");
@@ -177,14 +227,15 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
         var written = Printer.FormatCount(toWrite, "key");
         var deleted = deletes ? extra : 0;
+        var hint = different > 0 && !overwrites ? ". The different keys are kept. To replace them, add --force." : "";
         if (isDryRun)
-            return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}");
+            return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}{hint}");
         HasStartedWriting = true;
-        await ShowProgressAsync(progress => transfer.WriteAsync(IsExport ? "export" : "import", deletes, progress));
+        await ShowProgressAsync(progress => transfer.WriteAsync(parsed.CommandResult.Command.Name, deletes, progress));
         var lines = transfer.WrittenRecords;
         return () =>
             Compares
-                ? PrintSummary(transfer, ExitCodes.Success, $"Wrote {written} and deleted {deleted}")
+                ? PrintSummary(transfer, ExitCodes.Success, $"Wrote {written} and deleted {deleted}{hint}")
                 : Printer.PrintResult(
                     _json,
                     ExitCodes.Success,
@@ -222,3 +273,10 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         }
     }
 }
+
+/// <summary>The settings of <c>restore --prefix</c>.</summary>
+/// <param name="Database">The database of the keys to restore.</param>
+/// <param name="Prefix">The prefix of the keys to restore.</param>
+/// <param name="Overwrites">True to also replace the keys that differ from the backup.</param>
+/// <param name="AllowsPartial">True to accept a backup that lacks some shards.</param>
+internal sealed record PrefixRestore(int Database, string Prefix, bool Overwrites, bool AllowsPartial);
