@@ -25,7 +25,7 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
     internal string? ValidationError =>
         Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
-        : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && (!IsInternal || LockNames.IsLockKey(Bytes)) ? DatabaseKeys.Error
+        : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && !IsInternal ? DatabaseKeys.Error
         : !LockNames.IsLockKey(Bytes) && !PageKeys.Contains(Bytes) ? null
         : !IsInternal ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
@@ -81,7 +81,8 @@ public readonly record struct StoreKey(byte[] Bytes)
     internal static StoreKey FromStored(byte[] key) => new(key) { IsInternal = DatabaseKeys.Contains(key) };
 
     /// <summary>Returns the key that stores the lock with the given name.</summary>
-    internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { IsInternal = true };
+    internal static StoreKey ForLock(StoreKey name) =>
+        new(LockNames.ToKey(name.Bytes)) { IsInternal = name.IsInternal || !DatabaseKeys.Contains(name.Bytes) };
 }
 
 /// <summary>A value, which converts implicitly from a string or from bytes. A value may be empty, but not null.</summary>

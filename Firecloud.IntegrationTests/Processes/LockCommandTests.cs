@@ -59,6 +59,20 @@ public sealed class LockCommandTests
         Assert.Equal("\"data\"", await redis.ExecuteAsync("GET", "job"));
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Locks_and_unlock_commands_use_the_selected_database()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var redis = await cluster.ConnectAsync();
+        await redis.ExecuteAsync("FIRECLOUD.LOCK", "job", "zero", "600000");
+        await redis.ExecuteAsync("SELECT", "3");
+        await redis.ExecuteAsync("FIRECLOUD.LOCK", "job", "three", "600000");
+
+        Assert.Equal("job\tzero\n", (await RunAsync(cluster, "locks")).Output);
+        Assert.Equal("job\tthree\n", (await RunAsync(cluster, "locks", "--database", "3")).Output);
+        Assert.Equal("three\n", (await RunAsync(cluster, "unlock", "job", "--database", "3")).Output);
+    }
+
     private static Task<ProcessResult> RunAsync(InProcessCluster cluster, params string[] arguments)
     {
         var info = Command.Host(arguments);

@@ -190,7 +190,7 @@ internal static class BackupCommands
             Description = "Restore only the missing keys of this Redis database. With --prefix, the default is 0.",
             HelpName = "N",
         };
-        database.AcceptOnlyFromAmong([.. DatabaseKeys.Numbers.Select(number => $"{number}")]);
+        NumberOption.RequireRange(database, 0, DatabaseKeys.Count - 1);
         command.Options.Add(prefix);
         command.Options.Add(database);
         foreach (var option in TransferCommand.RestoreOptions)

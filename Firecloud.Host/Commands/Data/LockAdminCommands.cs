@@ -43,33 +43,39 @@ internal static class LockAdminCommands
             new Command("locks", "List the held locks and their holders, one per line. Requires admin rights.")
         );
         command.Arguments.Add(prefix);
+        command.Options.Add(KeyValueArguments.DatabaseOption);
         command.Options.Add(json);
         command.SetAction(
             (parseResult, cancellationToken) =>
                 ClientCommands.RunAsync(parseResult, (client, _) =>
-                    ListAsync(client, parseResult.GetValue(prefix)!, parseResult.GetValue(json), cancellationToken)
+                    ListAsync(client, GetStoredName(parseResult, prefix), parseResult.GetValue(json), cancellationToken)
                 )
         );
         return command;
     }
 
-    private static async Task<int> ListAsync(FirecloudClient client, string prefix, bool json, CancellationToken stop)
+    private static byte[] GetStoredName(ParseResult parseResult, Argument<string> name) =>
+        DatabaseKeys.ToKey(
+            parseResult.GetValue(KeyValueArguments.DatabaseOption),
+            Encoding.UTF8.GetBytes(parseResult.GetValue(name)!)
+        );
+
+    private static async Task<int> ListAsync(FirecloudClient client, byte[] prefix, bool json, CancellationToken stop)
     {
         var timeoutMs = (int)client.OperationTimeout.TotalMilliseconds;
-        var interval = LockNames.GetInterval(Encoding.UTF8.GetBytes(prefix));
+        var interval = LockNames.GetInterval(prefix);
         while (interval is not null)
         {
             var request = new RangeRequest(interval, int.MaxValue, timeoutMs) { WithValues = true, ReadsReservedKeys = true };
             var page = await client.Ranges.ReadAsync(request, stop);
             if (page.Refusal is { } refusal)
                 throw ResultConverter.GetException(refusal, stop)!;
-            foreach (var entry in page.Entries.Where(each => !DatabaseKeys.Contains(LockNames.TrimPrefix(each.Key.Span))))
-                Printer.PrintRow(
-                    json,
-                    null,
-                    [.. LockNames.TrimPrefix(entry.Key.Span)],
-                    ResultConverter.ToEntry(entry.ToResult())
-                );
+            foreach (var entry in page.Entries)
+            {
+                var name = LockNames.TrimPrefix(entry.Key.Span).ToArray();
+                if (DatabaseKeys.GetNumber(name) == DatabaseKeys.GetNumber(prefix))
+                    Printer.PrintRow(json, null, DatabaseKeys.ToName(name), ResultConverter.ToEntry(entry.ToResult()));
+            }
             interval = page.Remaining;
         }
         return ExitCodes.Success;
@@ -85,11 +91,17 @@ internal static class LockAdminCommands
         var name = new Argument<string>("NAME") { Description = "The name of the lock." };
         var command = ClientCommands.AddConnectionOptions(new Command(commandName, description));
         command.Arguments.Add(name);
+        command.Options.Add(KeyValueArguments.DatabaseOption);
         command.Options.Add(json);
         command.SetAction(
             (parseResult, cancellationToken) =>
                 ClientCommands.RunAsync(parseResult, (client, _) =>
-                    run(client, StoreKey.ForLock(parseResult.GetValue(name)!), parseResult.GetValue(json), cancellationToken)
+                    run(
+                        client,
+                        StoreKey.ForLock(StoreKey.FromStored(GetStoredName(parseResult, name))),
+                        parseResult.GetValue(json),
+                        cancellationToken
+                    )
                 )
         );
         return command;
