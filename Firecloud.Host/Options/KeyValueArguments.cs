@@ -23,17 +23,17 @@ internal static class KeyValueArguments
         Description = "Read the value from standard input as raw bytes.",
     };
 
+    public static Option<string?> DatabaseOption { get; } =
+        CreateDatabaseOption($"The Redis database (0 to {DatabaseKeys.Count - 1}). Defaults to 0.");
+
     // The value is text, because options with the same name must have the same type, and that of import can include a prefix.
-    public static Option<string> DatabaseOption { get; } =
-        new Option<string>("--database")
-        {
-            Description = $"The Redis database (0 to {DatabaseKeys.Count - 1}).",
-            HelpName = "N",
-            DefaultValueFactory = _ => "0",
-        }.AcceptOnlyFromAmong([.. DatabaseKeys.Numbers.Select(number => $"{number}")]);
+    public static Option<string?> CreateDatabaseOption(string description) =>
+        new Option<string?>("--database") { Description = description, HelpName = "N" }.AcceptOnlyFromAmong([
+            .. DatabaseKeys.Numbers.Select(number => $"{number}"),
+        ]);
 
     public static int GetDatabase(ParseResult parseResult) =>
-        int.Parse(parseResult.GetValue(DatabaseOption)!, CultureInfo.InvariantCulture);
+        int.Parse(parseResult.GetValue<string?>(DatabaseOption.Name) ?? "0", CultureInfo.InvariantCulture);
 
     public static Argument<string> CreateKeyArgument() => new("KEY") { Description = "The key, as UTF-8 text." };
 

@@ -17,15 +17,12 @@ internal static class NumberOption
             Description = $"{description} ({min} to {max}).",
             DefaultValueFactory = _ => defaultValue,
         };
-        RequireRange(option, min, max);
-        return option;
-    }
-
-    public static void RequireRange(Option option, int min, int max) =>
         option.Validators.Add(result =>
         {
             // Skip values that are not integers, because the parser already reports them.
             if (result.Tokens is [{ Value: var text }] && int.TryParse(text, out var number) && (number < min || number > max))
-                result.AddError($"{option.Name} {number} is out of range. Specify {min} to {max}.");
+                result.AddError($"{name} {number} is out of range. Specify {min} to {max}.");
         });
+        return option;
+    }
 }

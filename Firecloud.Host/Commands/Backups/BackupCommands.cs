@@ -185,12 +185,9 @@ internal static class BackupCommands
         {
             Description = "Restore only the missing keys that have this prefix. The cluster can be in use.",
         };
-        var database = new Option<int?>("--database")
-        {
-            Description = "Restore only the missing keys of this Redis database. With --prefix, the default is 0.",
-            HelpName = "N",
-        };
-        NumberOption.RequireRange(database, 0, DatabaseKeys.Count - 1);
+        var database = KeyValueArguments.CreateDatabaseOption(
+            "Restore only the missing keys of this Redis database. With --prefix, the default is 0."
+        );
         command.Options.Add(prefix);
         command.Options.Add(database);
         foreach (var option in TransferCommand.RestoreOptions)
@@ -223,7 +220,7 @@ internal static class BackupCommands
                         new(parseResult, parseResult.GetValue(file)!, cancellationToken)
                         {
                             Restore = new PrefixRestore(
-                                parseResult.GetValue(database) ?? 0,
+                                KeyValueArguments.GetDatabase(parseResult),
                                 parseResult.GetValue(prefix) ?? "",
                                 parseResult.GetValue(force),
                                 parseResult.GetValue(partial)

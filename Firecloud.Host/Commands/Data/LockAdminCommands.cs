@@ -55,10 +55,7 @@ internal static class LockAdminCommands
     }
 
     private static byte[] GetStoredName(ParseResult parseResult, Argument<string> name) =>
-        DatabaseKeys.ToKey(
-            parseResult.GetValue(KeyValueArguments.DatabaseOption),
-            Encoding.UTF8.GetBytes(parseResult.GetValue(name)!)
-        );
+        DatabaseKeys.ToKey(KeyValueArguments.GetDatabase(parseResult), Encoding.UTF8.GetBytes(parseResult.GetValue(name)!));
 
     private static async Task<int> ListAsync(FirecloudClient client, byte[] prefix, bool json, CancellationToken stop)
     {
