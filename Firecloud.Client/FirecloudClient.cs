@@ -34,13 +34,13 @@ namespace Firecloud.Client;
 public sealed class FirecloudClient : IFirecloudClient
 {
     private readonly FirecloudClientOptions _options;
-    private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
+    private readonly Func<ValueTask>? _dispose; // Replaces closing if this instance shares the connection of another client.
 
-    internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, bool isView = false)
+    internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, Func<ValueTask>? dispose = null)
     {
         Operations = operations;
         _options = options;
-        _isView = isView;
+        _dispose = dispose;
     }
 
     internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
@@ -218,7 +218,7 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     [Pure]
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
-        new(Operations.WithTimeout(FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout))), _options, isView: true);
+        new(Operations.WithTimeout(FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout))), _options, () => default);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 
@@ -471,14 +471,16 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <summary>
     /// Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.
     /// </summary>
-    public ValueTask DisposeAsync() =>
-        _isView ? ValueTask.CompletedTask : ProcessExit.DelayUntilAsync(Operations.CloseAsync().AsTask());
+    public ValueTask DisposeAsync() => _dispose?.Invoke() ?? ProcessExit.DelayUntilAsync(Operations.CloseAsync().AsTask());
 
     /// <summary>
     /// Starts closing the client and returns without waiting. Prefer <see cref="DisposeAsync"/>, which waits until the client is
     /// closed.
     /// </summary>
     public void Dispose() => _ = DisposeAsync().AsTask();
+
+    /// <summary>Returns a view of this client whose disposal runs a callback instead of closing the connection.</summary>
+    internal FirecloudClient WithDisposal(Func<ValueTask> dispose) => new(Operations, _options, dispose);
 
     /// <summary>Executes an operation and returns its result without converting it to a public result type.</summary>
     internal Task<OperationResult> RunAsync(

@@ -46,6 +46,9 @@ internal static class ClientSystem
                 akka.stdout-logger-class = {{ErrorLogClass}}
                 akka.loggers = [{{(options.LoggerFactory is null ? ErrorLogClass : "")}}]
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
+                # These steps need only CPU time, of which a container may get very little.
+                akka.logger-startup-timeout = 2 m
+                akka.remote.startup-timeout = 2 m
                 akka.scheduler.dedicated-thread = on
                 akka.actor.default-dispatcher {{WorkerExecutor}}
                 akka.actor.internal-dispatcher {{WorkerExecutor}}

@@ -37,6 +37,9 @@ internal interface IClusterConnection : IAsyncDisposable
     /// </summary>
     void RefreshMap(Member node) { }
 
+    /// <summary>Splits a timeout into successive waits, which last longer in total while the client itself is starting.</summary>
+    IEnumerable<TimeSpan> GetWaits(TimeSpan timeout) => [timeout];
+
     /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>
     Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken);
 }

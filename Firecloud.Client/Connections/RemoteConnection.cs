@@ -24,7 +24,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromMilliseconds(50);
 
     private readonly FirecloudClientOptions _options;
-    private readonly TimeProvider _time;
+    private readonly StartupClock _clock;
     private readonly OutageTimer _outage;
     private readonly bool _ownsSystem;
     private readonly Lock _gate = new();
@@ -41,7 +41,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private volatile PeerDirectory? _peers;
     private int _isClosed;
 
-    // The earliest time from which the timeouts of queued requests are measured, or null while they are suspended.
+    // The earliest time from which the timeouts of queued requests are measured, or null during the first name lookup.
     private long? _timeoutStartMs;
 
     /// <param name="nodes">The addresses that the application specified.</param>
@@ -58,13 +58,13 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     {
         Seeds = nodes;
         _options = options;
-        _time = time;
+        _clock = new StartupClock(time);
         _ownsSystem = system is null;
         _membership = Membership.From(nodes);
         var config = system?.Settings.Config ?? ClientSystem.BuildConfig(options);
         var remedy = ClientSystem.GetConnectRemedy(config, options.NodeSystemName);
         _outage = new OutageTimer(nodes, options, () => DescribeVersionError() ?? remedy, time);
-        _timeoutStartMs = system is null ? null : time.MonotonicMs();
+        _timeoutStartMs = system is null ? null : _clock.NowMs;
         _timeoutTimer = DedicatedThread.Shared.Timers.CreateStoppedTimer(_ => RefuseOverdue(), this);
         _timeoutTimer.Change(TimeoutCheckInterval, Timeout.InfiniteTimeSpan);
         SystemTask = system is null
@@ -121,12 +121,15 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         _actor?.Tell(new CancelRequest(request), ActorRefs.NoSender);
     }
 
+    public IEnumerable<TimeSpan> GetWaits(TimeSpan timeout) =>
+        _isConnected || !_ownsSystem ? [timeout] : _clock.GetWaits(timeout);
+
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {
         try
         {
-            await SystemTask.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
-            await _responded.Task.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
+            await WaitAsync(SystemTask, timeout, cancellationToken).ConfigureAwait(false);
+            await WaitAsync(_responded.Task, timeout, cancellationToken).ConfigureAwait(false);
         }
         catch (TimeoutException e)
         {
@@ -155,6 +158,18 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     private static void Refuse(PendingRequest request, RefusalCode code, string reason) =>
         request.Complete(OperationResult.Refused(code, $"{reason} Nothing was written."));
 
+    private async Task WaitAsync(Task step, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        foreach (var wait in GetWaits(timeout))
+        {
+            await step.WaitAsync(wait, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (step.IsCompleted || cancellationToken.IsCancellationRequested)
+                break;
+        }
+        // This throws the step's exception, the cancellation or a TimeoutException, unless the step has succeeded.
+        await step.WaitAsync(TimeSpan.Zero, cancellationToken).ConfigureAwait(false);
+    }
+
     // Returns false if the connection has been established in the meantime.
     private bool TryQueueOrRefuse(PendingRequest request)
     {
@@ -169,7 +184,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
             else if (_waiting.Count >= MaxWaiting)
                 Refuse(request, RefusalCode.Busy, $"{MaxWaiting} requests are already waiting for the client to connect.");
             else
-                _waiting.Add((request, _time.MonotonicMs()));
+                _waiting.Add((request, _clock.NowMs));
             return true;
         }
     }
@@ -203,15 +218,8 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         ActorSystem CreateWithoutTimeouts(IPAddress local)
         {
             _lastError = null;
-            SetTimeoutStart(null);
-            try
-            {
-                return ClientSystem.Create(local, config, log);
-            }
-            finally
-            {
-                SetTimeoutStart(_time.MonotonicMs());
-            }
+            SetTimeoutStart(_clock.NowMs);
+            return _clock.Exclude(() => ClientSystem.Create(local, config, log));
         }
     }
 
@@ -244,6 +252,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
             _waiting.Clear();
             _isConnected = _permanentError is null;
         }
+        StartupClock.OnConnected();
         _responded.TrySetResult();
     }
 
@@ -257,7 +266,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         }
     }
 
-    private void SetTimeoutStart(long? startMs)
+    private void SetTimeoutStart(long startMs)
     {
         lock (_gate)
             _timeoutStartMs = startMs;
@@ -265,7 +274,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
 
     private void RefuseOverdue()
     {
-        var nowMs = _time.MonotonicMs();
+        var nowMs = _clock.NowMs;
         lock (_gate)
         {
             foreach (var (request, _) in _waiting.FindAll(IsOverdue))

@@ -27,9 +27,12 @@ internal sealed class StallMonitor(StoreOperations store, WatchRequest watch, Ac
         {
             while (true)
             {
-                await ((Task)step).WaitAsync(StallTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                if (step.IsCompleted)
-                    return await step.ConfigureAwait(false);
+                foreach (var wait in store.Connection.GetWaits(StallTimeout))
+                {
+                    await ((Task)step).WaitAsync(wait).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    if (step.IsCompleted)
+                        return await step.ConfigureAwait(false);
+                }
                 var message = Describe(++stalls * StallTimeout, lastError());
                 onStall?.Invoke(message);
                 store.Watches.Stalled[this] = message;

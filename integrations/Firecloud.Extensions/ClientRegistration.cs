@@ -43,15 +43,25 @@ internal static class ClientRegistration
         )
             services.TryAddKeyedSingleton(name, instance);
         services.TryAddKeyedSingleton<IFirecloudClient>(name, (s, _) => s.GetRequiredKeyedService<FirecloudClient>(name));
-        services.TryAddKeyedSingleton(name, (s, _) =>
-            s.GetRequiredService<IOptionsMonitor<FirecloudOptions>>().Get(name).CreateClient(s.GetService<ILoggerFactory>())
-        );
+        services.TryAddKeyedSingleton(name, (s, _) => CreateClient(s, name));
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IValidateOptions<FirecloudOptions>, FirecloudOptions.Validator>());
         services.AddKeyedSingleton<StartupCheck>(name);
         services
             .AddOptions<StartupCheck>(name)
             .Configure<IServiceProvider>((_, s) => StartupCheck.Run(s, name))
             .ValidateOnStart();
+    }
+
+    private static FirecloudClient CreateClient(IServiceProvider services, string? name)
+    {
+        var options = services.GetRequiredService<IOptionsMonitor<FirecloudOptions>>().Get(name);
+        var loggerFactory = services.GetService<ILoggerFactory>();
+        foreach (var shared in FirecloudConfigurationSource.GetClients(services.GetService<IConfiguration>()))
+        {
+            if (shared.TryShare(options, loggerFactory) is { } client)
+                return client;
+        }
+        return options.CreateClient(loggerFactory);
     }
 
     private static ServiceDescriptor? Find<T>(IServiceCollection services, string? name) =>

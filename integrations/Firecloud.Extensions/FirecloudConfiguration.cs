@@ -24,11 +24,18 @@ internal sealed class FirecloudConfigurationSource(
 
     /// <summary>Returns an error message for each Firecloud configuration source that currently cannot reload.</summary>
     public static IEnumerable<string> GetErrors(IConfiguration? configuration) =>
+        GetProviders(configuration).SelectMany(provider => provider.Errors);
+
+    /// <summary>Returns the clients of the Firecloud configuration sources.</summary>
+    public static IEnumerable<SharedClient> GetClients(IConfiguration? configuration) =>
+        GetProviders(configuration).Select(provider => provider.Shared).OfType<SharedClient>();
+
+    private static IEnumerable<Provider> GetProviders(IConfiguration? configuration) =>
         ((configuration as IConfigurationRoot)?.Providers ?? []).SelectMany(provider =>
             provider switch
             {
-                Provider firecloudProvider => firecloudProvider.Errors,
-                ChainedConfigurationProvider chained => GetErrors(chained.Configuration),
+                Provider firecloudProvider => [firecloudProvider],
+                ChainedConfigurationProvider chained => GetProviders(chained.Configuration),
                 _ => [],
             }
         );
@@ -37,6 +44,7 @@ internal sealed class FirecloudConfigurationSource(
         : ConfigurationProvider,
             IDisposable
     {
+        private static readonly TimeSpan MaxWait = TimeSpan.FromDays(24); // Task.Wait accepts little more than this.
         private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(500);
 
         private readonly CancellationTokenSource _stopSource = new();
@@ -47,18 +55,22 @@ internal sealed class FirecloudConfigurationSource(
 
         public IEnumerable<string> Errors => _failure is { } failure ? [failure] : _client?.Watches.Stalled.Values ?? [];
 
+        public SharedClient? Shared { get; private set; }
+
         public override void Load()
         {
             if (_client is null)
             {
                 // Create the client here rather than in the background task, so that invalid options throw to the caller.
                 // Otherwise the application would silently run without its settings.
-                var client = options.CreateClient(null);
+                Shared = new SharedClient(options, new DeferredLog());
+                var client = Shared.Client;
                 var stop = _stopSource.Token;
                 _client = client;
                 _watch = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
             }
-            var hasEnded = _initialLoad.Task.Wait((int)Math.Min(startupTimeout.TotalMilliseconds, int.MaxValue));
+            var timeout = startupTimeout == Timeout.InfiniteTimeSpan || startupTimeout > MaxWait ? MaxWait : startupTimeout;
+            var hasEnded = _client.Operations.Connection.GetWaits(timeout).Any(_initialLoad.Task.Wait);
             if (hasEnded && _initialLoad.Task.Result)
                 return;
             var message =
@@ -204,7 +216,7 @@ internal sealed class FirecloudConfigurationSource(
             }
             finally
             {
-                await client.DisposeAsync().ConfigureAwait(false);
+                await Shared!.ReleaseAsync().ConfigureAwait(false);
             }
         }
     }

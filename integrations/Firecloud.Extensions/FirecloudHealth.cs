@@ -51,7 +51,7 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
     private HealthCheckResult CheckWatches()
     {
         var stalls = (client as FirecloudClient)?.Watches.Stalled.Values ?? [];
-        string[] errors = [.. stalls, .. FirecloudConfigurationSource.GetErrors(configuration)];
+        string[] errors = [.. stalls, .. FirecloudConfigurationSource.GetErrors(configuration).Except(stalls)];
         return errors.Length == 0
             ? HealthCheckResult.Healthy("A quorum is reachable.")
             : HealthCheckResult.Degraded(

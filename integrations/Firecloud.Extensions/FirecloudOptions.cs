@@ -46,6 +46,9 @@ public sealed class FirecloudOptions
     internal FirecloudClient CreateClient(ILoggerFactory? applicationFactory) =>
         FirecloudClient.Create([.. Nodes], ToClientOptions() with { LoggerFactory = LoggerFactory ?? applicationFactory });
 
+    internal bool IsSameAs(FirecloudOptions other) =>
+        Nodes.SequenceEqual(other.Nodes) && LoggerFactory == other.LoggerFactory && ToClientOptions() == other.ToClientOptions();
+
     /// <summary>Applies the configuration section and then the connection string of a client.</summary>
     /// <param name="configuration">The application's configuration, or null if it has none.</param>
     /// <param name="name">The name of a keyed client, or null for the default client.</param>

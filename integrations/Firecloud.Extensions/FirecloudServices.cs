@@ -119,9 +119,9 @@ public static class FirecloudServices
     }
 
     /// <summary>
-    /// Adds a configuration source that reads settings from Firecloud keys and reloads them whenever a key changes. The source
-    /// has its own client. If the builder is a <c>ConfigurationManager</c>, as in a host builder, the client's options first come
-    /// from the "Firecloud" section and from <c>ConnectionStrings:Firecloud</c> in the sources that were added earlier.
+    /// Adds a configuration source that reads settings from Firecloud keys and reloads them whenever a key changes. Services
+    /// with the same options share the source's client. If the builder is a <c>ConfigurationManager</c>, as in a host builder,
+    /// the options first come from the "Firecloud" section and from <c>ConnectionStrings:Firecloud</c> in the earlier sources.
     /// </summary>
     /// <param name="builder">The configuration builder to add the source to.</param>
     /// <param name="configure">An optional callback that changes the options for connecting to the cluster.</param>
