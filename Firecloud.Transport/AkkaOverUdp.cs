@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using Akka.Actor;
+using Akka.Actor.Internal;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
@@ -33,7 +34,11 @@ public static partial class AkkaOverUdp
         var filter = new LogFilterBuilder().ExcludeMessageRegex(OutageMessage()).Build();
         try
         {
-            return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));
+            // ActorSystem.Create would load App.config only to discard it, which compiles hundreds of methods.
+            var setup = ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter);
+            var system = new ActorSystemImpl(name, config, setup);
+            system.Start();
+            return system;
         }
         catch (AggregateException e) when (StartFailure.GetCause(e) is RemoteTransportException cause)
         {
