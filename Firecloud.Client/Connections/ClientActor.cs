@@ -24,6 +24,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private const int FrameBytes = 48 * 1024;
     private const int DiscoveryIntervalMs = 250;
     private const int RoundsPerRediscovery = 8; // Unresponsive seeds are retried less often while a member is available.
+    private const int IdleAfterMs = 2000;
+
+    // A whole second would use the SharedTimer, which wakes five times as often.
+    private static readonly TimeSpan IdleTickInterval = TimeSpan.FromMilliseconds(990);
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxFlushDeferral = TimeSpan.FromMilliseconds(5);
 
@@ -36,6 +40,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly ulong _clientId = RandomId.Next();
     private readonly RequestReporter _reporter;
     private readonly DeferredFlush _deferredFlush = new(Context.Self, Workers.Of(Context.System.Scheduler));
+    private readonly bool _ownsSystem;
     private Gateway? _gateway;
     private CellLinks? _links;
     private CellLink? _contactCell; // The cell that receives the messages that any node can handle.
@@ -45,13 +50,17 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private Codec _codec = Codec.AnyCluster;
     private long _nextDiscoveryMs = long.MinValue;
     private int _discoveryRounds;
+    private long _lastActivityMs;
+    private bool _hasNewActivity = true;
+    private bool _isIdle;
     private bool _isMembershipStale;
     private bool _isHedgeCheckScheduled;
     private bool _isFlushScheduled;
     private long? _flushDeferredAt;
 
-    public ClientActor(IReadOnlyList<Member> seeds, FirecloudClientOptions options, Action<Membership> publish)
+    public ClientActor(IReadOnlyList<Member> seeds, FirecloudClientOptions options, Action<Membership> publish, bool ownsSystem)
     {
+        _ownsSystem = ownsSystem;
         _publish = publish;
         _log = new ClientLog(options.LoggerFactory);
         _limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
@@ -88,14 +97,17 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 frame.Release();
                 break;
             case PeerReachable peer:
+                OnActivity();
                 _links?.OnLinkChanged(ToMember(peer.Peer), isUp: true);
                 break;
             case PeerUnreachable peer:
+                OnActivity();
                 _seeds.OnUnreachable(peer.Peer);
                 _links?.OnLinkChanged(ToMember(peer.Peer), isUp: false);
                 _isMembershipStale = true;
                 break;
             case PeerSuspected peer:
+                OnActivity();
                 _links?.OnSuspicion(ToMember(peer.Peer), peer.Suspected);
                 break;
             case SeedDiscovered discovered:
@@ -138,7 +150,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             Publish(_links);
         ScheduleHedgeCheck();
         if (!_isFlushScheduled && _gateway is not null)
-            ScheduleFlush(isAfterResponse: message is Frame);
+            ScheduleFlush(isAfterResponse: message is Frame && !_isIdle);
     }
 
     protected override void PostStop()
@@ -166,6 +178,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void SubmitRequest(PendingRequest request)
     {
+        OnActivity();
         if (_sizeLimits?.ValidateRequest(request.Key, request.Operation) is { } sizeError)
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
         else if (request.Operation.ValidationError is { } validationError)
@@ -264,9 +277,43 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         );
     }
 
+    private void OnActivity()
+    {
+        _hasNewActivity = true;
+        if (!_isIdle)
+            return;
+        SetIdle(false);
+        _gateway?.OnTick(NowMs); // The gateway derives deadlines from the time of its last tick.
+    }
+
+    // A client is not idle while a member is unavailable, because it polls for the return or the replacement of that member.
+    private void DetectIdleness(long nowMs)
+    {
+        if (
+            _gateway is not { UnfinishedCount: 0 }
+            || _links!.Live.Any(cell => cell.Serving != cell.Configuration.Votes.AllMembers)
+        )
+            OnActivity();
+        if (_hasNewActivity)
+            _lastActivityMs = nowMs;
+        else if (!_isIdle && nowMs - _lastActivityMs >= IdleAfterMs)
+            SetIdle(true);
+        _hasNewActivity = false;
+    }
+
+    // Most of an idle client's CPU time is the cost of waking threads for ticks and keep-alives.
+    private void SetIdle(bool isIdle)
+    {
+        _isIdle = isIdle;
+        Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, isIdle ? IdleTickInterval : TickInterval);
+        if (_ownsSystem)
+            PeerDirectory.For(Context.System).IsIdle = isIdle;
+    }
+
     private void OnTick()
     {
         var now = NowMs;
+        DetectIdleness(now);
         _gateway?.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
         _gateway?.OnTick(now);
         _links?.OnTick(now);

@@ -49,6 +49,10 @@ internal static class ClientSystem
                 # These steps need only CPU time, of which a container may get very little.
                 akka.logger-startup-timeout = 2 m
                 akka.remote.startup-timeout = 2 m
+                # The transport detects failures and drops system messages, so these timers would only wake an idle client.
+                akka.remote.resend-interval = 1 m
+                akka.remote.system-message-ack-piggyback-timeout = 2 m
+                akka.remote.transport-failure-detector.heartbeat-interval = 1 m
                 akka.scheduler.dedicated-thread = on
                 akka.actor.default-dispatcher {{WorkerExecutor}}
                 akka.actor.internal-dispatcher {{WorkerExecutor}}

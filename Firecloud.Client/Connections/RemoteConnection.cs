@@ -230,7 +230,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
     {
         _peers = PeerDirectory.For(system);
         Action<Membership> publish = Publish;
-        var props = Props.Create(() => new ClientActor(Seeds, _options, publish));
+        var props = Props.Create(() => new ClientActor(Seeds, _options, publish, _ownsSystem));
         lock (_gate)
         {
             _workers = Workers.Of(system.Scheduler);

@@ -192,7 +192,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         UpdateRoute(peer.Link);
     }
 
-    /// <summary>Sends the heartbeats that are due. Call this method at least every 250 ms.</summary>
+    /// <summary>Sends the heartbeats that are due. Call this method at least every 250 ms unless idle.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void OnTick(long nowMs)
     {

@@ -162,6 +162,8 @@ internal sealed class PeerLink
             var isValid = session.Receive(header.Number, payload, nowUs);
             if (session.Counters.Duplicates == duplicatesBefore)
                 RecordArrivalPath(nowUs, from, via);
+            if (_node.Peers.IsIdle)
+                session.PostponeSlowKeepalive(nowUs);
             if (_sessions.CloseIfOverBudget(nowUs))
                 return DatagramError.None;
             if (!isValid)
@@ -501,8 +503,8 @@ internal sealed class PeerLink
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
         // A member sends fewer keep-alives to peers outside its cell (replica group), including clients, because those sessions
-        // are numerous and mostly idle.
-        _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _node.Routes is not null, nowUs);
+        // are numerous and mostly idle. An idle client does the same.
+        _sessions.Current?.SetOnDemand(!_peer.IsPersistent && (_node.Routes is not null || _node.Peers.IsIdle), nowUs);
         if (_peer.IsPersistent)
             return;
         FollowHostName(nowUs);

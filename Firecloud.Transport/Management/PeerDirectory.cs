@@ -91,6 +91,9 @@ internal sealed class PeerDirectory
             Volatile.Write(ref _longestPauseUs, lateUs);
     }
 
+    /// <summary>Gets or sets whether the transport's only user is an idle client, which needs fewer keep-alives.</summary>
+    public bool IsIdle { get; set; }
+
     /// <summary>Returns the longest lateness of the timer thread since the previous call, in milliseconds.</summary>
     public long TakeLongestPauseMs() => Interlocked.Exchange(ref _longestPauseUs, 0) / 1000;
 

@@ -287,6 +287,13 @@ internal sealed class Session
             _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
     }
 
+    /// <summary>Postpones an idle session's keep-alive until the peer's next keep-alive is overdue.</summary>
+    public void PostponeSlowKeepalive(long nowUs)
+    {
+        if (_keepalive.IsSlow)
+            _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
+    }
+
     /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
     public void OnPortUnreachable() => _failureDetector.OnPortUnreachable();
 
