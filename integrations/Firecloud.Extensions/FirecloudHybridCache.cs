@@ -48,13 +48,16 @@ internal sealed class FirecloudHybridCache : HybridCache
         // disabled.
         var disabled = (options?.Flags ?? _defaultFlags) & HybridCacheEntryFlags.DisableDistributedCache;
         var readVersion = disabled == HybridCacheEntryFlags.DisableDistributedCacheRead;
+        // The type of the inner state must not contain TState. To the Native AOT compiler, this virtual method would call itself
+        // with ever deeper type arguments, and the compiler then rejects all generic code of the assembly.
         return current.Cache.GetOrCreateAsync(
             key,
-            (current.Storage, key, tags, readVersion, state, factory),
+            (current.Storage, key, tags, readVersion, state: (object?)state, factory: (object)factory),
             static (call, token) =>
             {
                 var versionRead = call.Storage.BeginFactory(call.key, call.tags, call.readVersion, token);
-                return CallFactoryAsync(versionRead, call.state, call.factory, token);
+                var typedFactory = (Func<TState, CancellationToken, ValueTask<T>>)call.factory;
+                return CallFactoryAsync(versionRead, (TState)call.state!, typedFactory, token);
             },
             options,
             tags,
