@@ -28,13 +28,12 @@ case "${1:-}" in
     publish)
         [[ $# == 1 ]] || { usage >&2; exit 2; }
         status=0
-        publish() { FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" || { status=$?; [[ $status == 1 ]] || exit "$status"; }; }
-        publish results --rounds 3 --seconds 1 --warm 30
-        publish transactions --rounds 5 --max-warm 60
-        publish collections --rounds 5 --seconds 3 --warm 45
-        publish queues --max-warm 60
-        publish streams
-        publish persistence --rounds 5 --seconds 2 --warm 25
+        publish() {
+            FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" --seconds 5 || { status=$?; [[ $status == 1 ]] || exit "$status"; }
+        }
+        for suite in results transactions collections queues streams persistence; do
+            publish "$suite" --rounds 3 --warm 30 --max-warm 60
+        done
         publish cells
         publish bulk --ttl-seconds 0
         exit "$status" ;;

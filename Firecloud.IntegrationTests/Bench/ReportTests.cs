@@ -94,7 +94,7 @@ public sealed class ReportTests
 
         var summary = ResultsBench.FormatSummary(new Report(rows, samples, "Conditions."));
 
-        Assert.Contains("| Firecloud, RESP, non-owner node | 2,000 | 2,000 |\n", summary, StringComparison.Ordinal);
+        Assert.Contains("| Firecloud, RESP, non-owner node | 2,000 | 2,000 | 50 | 50 |\n", summary, StringComparison.Ordinal);
         Assert.DoesNotContain("|  |", summary, StringComparison.Ordinal);
         Assert.EndsWith("Conditions.\n", summary, StringComparison.Ordinal);
     }
@@ -122,5 +122,6 @@ public sealed class ReportTests
     private static Report CreateReport(Row[] rows, double[] ours, double[] theirs) =>
         new(rows, new Dictionary<Metric, List<Sample>> { [Ours] = ToSamples(ours), [Theirs] = ToSamples(theirs) }, "");
 
-    private static List<Sample> ToSamples(double[] rates) => [.. rates.Select(rate => new Sample { [Sample.PerSecond] = rate })];
+    private static List<Sample> ToSamples(double[] rates) =>
+        [.. rates.Select(rate => new Sample { [Sample.PerSecond] = rate, [LoadMetrics.ServerCpu] = 50 })];
 }

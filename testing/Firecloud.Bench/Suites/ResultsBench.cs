@@ -36,13 +36,15 @@ internal static class ResultsBench
     /// <summary>Formats the throughput table of the README.</summary>
     public static string FormatSummary(Report report)
     {
-        var table = new Table("Store", "Puts per second", "Gets per second");
+        var table = new Table("Store", "Puts per second", "Gets per second", "CPU per put, µs", "CPU per get, µs");
         foreach (var store in (Contender[])[Disk.Library, Disk.Owner, Disk.NonOwner, Etcd, RedisSynced])
         {
             var (puts, gets) = (Run(store, Puts), Run(store, Gets));
-            table.Add(store.Title, report.FormatMedian(puts[Sample.PerSecond]), report.FormatMedian(gets[Sample.PerSecond]));
+            Series[] columns = [puts[Sample.PerSecond], gets[Sample.PerSecond], puts[ServerCpu], gets[ServerCpu]];
+            table.Add([store.Title, .. columns.Select(report.FormatMedian)]);
         }
         return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
+            + "The CPU time covers all servers.\n"
             + $"RESP is the Redis protocol, and the owner node is the master.\n{report.Conditions}\n";
     }
 
