@@ -9,6 +9,9 @@ namespace Firecloud.Tests.Logs;
 
 public sealed class PeerOutageLogTests
 {
+    // The long timeout prevents a pause of the test process from making the client unreachable.
+    private const string LongTimeout = "akka.remote.firecloud-udp.advanced.unreachable-after = 30 s";
+
     [Fact]
     public async Task Node_logs_a_peer_outage_once_despite_repeated_connection_attempts()
     {
@@ -36,8 +39,7 @@ public sealed class PeerOutageLogTests
     [Fact]
     public async Task Node_logs_a_closed_client_as_disconnected()
     {
-        // The long timeout prevents a pause of the test process from making the client unreachable.
-        await using var cluster = await StartClusterAsync([1], "akka.remote.firecloud-udp.advanced.unreachable-after = 30 s");
+        await using var cluster = await StartClusterAsync([1], LongTimeout);
         var log = Assert.IsType<RecordingLog>(cluster.System(0).Settings.StdoutLogger);
         var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
 
@@ -48,6 +50,19 @@ public sealed class PeerOutageLogTests
 
         bool HasLogged(string id) =>
             log.GetLinesSinceReachable("firecloud-client").Exists(line => line.StartsWith(id, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Node_that_shuts_down_does_not_log_its_peers_as_unreachable()
+    {
+        await using var cluster = await StartClusterAsync([1], LongTimeout);
+        var log = Assert.IsType<RecordingLog>(cluster.System(0).Settings.StdoutLogger);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+
+        await cluster.System(0).Terminate();
+
+        var lines = log.GetLinesSinceReachable("firecloud-client");
+        Assert.DoesNotContain(lines, line => line.StartsWith("F106", StringComparison.Ordinal));
     }
 
     private static Task<InProcessCluster> StartClusterAsync(int[]? votes = null, string settings = "")

@@ -225,6 +225,7 @@ internal sealed class UdpNode
         var deadlineUs = MonotonicClock.NowUs + Settings.ShutdownFlushUs;
         while (MonotonicClock.NowUs < deadlineUs && !Alarm.IsOff && Links.All.Any(link => !link.IsFlushed))
             await Task.Delay(2);
+        Events.Stop(); // The sessions that this node ends are not outages of its peers.
         foreach (var link in Links.All)
             link.EndShutdown();
         Stop();
