@@ -163,7 +163,7 @@ internal sealed class PeerLink
             if (session.Counters.Duplicates == duplicatesBefore)
                 RecordArrivalPath(nowUs, from, via);
             if (_node.Peers.IsIdle)
-                session.PostponeSlowKeepalive(nowUs);
+                session.OnReceivedWhileIdle(nowUs);
             if (_sessions.CloseIfOverBudget(nowUs))
                 return DatagramError.None;
             if (!isValid)

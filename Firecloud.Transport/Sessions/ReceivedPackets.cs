@@ -21,7 +21,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     public bool IsAckPending { get; private set; }
 
     /// <summary>
-    /// Gets the time by which the pending acknowledgement must be sent, in microseconds, or long.MaxValue if none is pending.
+    /// Gets the time by which a delayed acknowledgement must be sent, in microseconds, or long.MaxValue if there is none.
     /// </summary>
     public long DeadlineUs { get; private set; } = long.MaxValue;
 
@@ -51,6 +51,13 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     {
         _elicitingSinceAck++;
         ScheduleAck(nowUs, !inOrder || _elicitingSinceAck >= PacketsPerAck);
+    }
+
+    /// <summary>Makes the pending acknowledgement, if any, due immediately, so that it needs no timer.</summary>
+    public void SkipAckDelay()
+    {
+        _ackImmediately = IsAckPending;
+        DeadlineUs = long.MaxValue;
     }
 
     public bool IsAckDue(long nowUs) => IsAckPending && (_ackImmediately || nowUs >= DeadlineUs);

@@ -287,11 +287,16 @@ internal sealed class Session
             _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
     }
 
-    /// <summary>Postpones an idle session's keep-alive until the peer's next keep-alive is overdue.</summary>
-    public void PostponeSlowKeepalive(long nowUs)
+    /// <summary>
+    /// Saves timer wake-ups after an idle client has received a packet. The acknowledgement does not wait for data to carry it,
+    /// and the next keep-alive waits until the peer's is overdue.
+    /// </summary>
+    public void OnReceivedWhileIdle(long nowUs)
     {
-        if (_keepalive.IsSlow)
-            _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
+        if (!_keepalive.IsSlow)
+            return;
+        _received.SkipAckDelay();
+        _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
     }
 
     /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>

@@ -117,6 +117,22 @@ public class SessionSimulationTests
     }
 
     [Fact]
+    public void Idle_client_acknowledges_a_keepalive_without_a_timer()
+    {
+        var mesh = new Mesh(1, lossless: true);
+        var client = mesh.B.Session;
+        client.SetOnDemand(true, mesh.Now);
+        mesh.Run(2_050_000, write: false);
+
+        client.Receive(client.Counters.PacketsIn, [(byte)FrameType.Ping], mesh.Now);
+        Assert.False(client.WantsToSend(mesh.Now));
+        client.OnReceivedWhileIdle(mesh.Now);
+
+        Assert.True(client.WantsToSend(mesh.Now));
+        Assert.InRange(client.NextDeadlineUs() - mesh.Now, 1_000_000, 2_000_000);
+    }
+
+    [Fact]
     public void Session_does_not_throw_on_random_frames()
     {
         var random = new Random(5);
