@@ -213,14 +213,18 @@ internal static class MemberChange
                         + $"{remedy} first, or use --force to continue anyway."
                 );
             }
-            steps.Add(
-                spareCount == 0
-                    ? $"{record.Configuration}: cannot tolerate the failure of any voting member"
-                    : $"{record.Configuration}: tolerates the failure of {(spareCount == 1 ? "1 specific member" : $"any one of {spareCount} reachable members")}"
-            );
+            steps.Add(DescribeStep(record.Configuration, activeMembers - joining));
             activeMembers |= joining;
         }
         return new PlannedChange(requested, string.Join("\n", steps));
+    }
+
+    private static string DescribeStep(Configuration configuration, MemberSet voting)
+    {
+        var required = configuration.Members.Where((_, member) => !configuration.Votes.IsQuorum(voting.Without(member))).ToList();
+        return required.Count == 0
+            ? $"{configuration}: tolerates the failure of any one member"
+            : $"{configuration}: loses its quorum if {string.Join(" or ", required)} fails";
     }
 
     private static string DescribeBlockedChange(ConfigurationRecord record, MemberSet activeMembers)

@@ -57,6 +57,14 @@ public class MemberChangeTests
     }
 
     [Fact]
+    public void Plan_names_the_member_that_must_not_fail_during_a_replacement()
+    {
+        var plan = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Replace, "d:1", "e:1"), [0, 1, 2, 3]);
+
+        Assert.EndsWith(": loses its quorum if a:1 fails", plan.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void Reply_is_retryable_only_when_a_valid_change_conflicted_with_a_concurrent_update()
     {
         Assert.True(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, ChangeOutcome.Refused).IsRetryable);
