@@ -82,7 +82,7 @@ build_archive() {
     [[ "$(tar --version)" != *GNU* ]] || owner=(--owner 0 --group 0)
     publish "$1" --self-contained
     mv "$program/Firecloud.Host$extension" "$program/firecloud$extension"
-    cp -R "$host/README.md" deploy "$program"
+    cp -R "$host/README.md" deploy docs "$program"
     # When root extracts an archive, tar restores the owners and modes, so they must not depend on the build machine.
     chmod -R a+rX,go-w "$program"
     COPYFILE_DISABLE=1 tar -czf "$artifacts/firecloud-$version-$1.tar.gz" "${owner[@]}" --numeric-owner -C "$work_dir" firecloud
