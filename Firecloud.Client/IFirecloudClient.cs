@@ -222,7 +222,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     );
 
     /// <summary>Executes a conditional transaction. Its conditions and operations take effect at one instant.</summary>
-    /// <param name="txn">The transaction, with at most 8,192 keys. It may write twice the value size limit in total.</param>
+    /// <param name="txn">The transaction, with at most 8,192 keys. By default, it may write 16 MiB.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     /// <returns>The branch that ran, and the results of its operations.</returns>
     /// <exception cref="ArgumentNullException">The transaction is null.</exception>

@@ -46,7 +46,7 @@ internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
             if (WriteAudit?.MustDiscard(batch) == true)
                 return null;
         }
-        batch = RequestValidation.MarkInvalid(batch, caller, node.Settings.Limits);
+        batch = RequestValidation.MarkInvalid(batch, caller, node.Limits);
         for (var i = 0; i < batch.Requests.Count; i++)
         {
             if (batch.Requests[i] is { IsDenied: true } denied && !IsInWriteAudit(denied))

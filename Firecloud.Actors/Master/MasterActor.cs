@@ -157,7 +157,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var rights = _authorizer.GetRights(_node, Sender, frame);
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
-        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady)
+        var version = UdpTransport.FindPeer(Context.System, Sender.Path.Address)?.Version ?? 0;
+        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Limits.ForVersion(version), isReady)
         {
             ClusterId = _node.ClusterId,
             Rights = rights,

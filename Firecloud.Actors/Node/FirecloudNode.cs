@@ -132,8 +132,8 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the address of the node's UDP socket.</summary>
     internal Member Address => Settings.Address;
 
-    /// <summary>Gets the maximum sizes of keys and values.</summary>
-    internal SizeLimits Limits => Settings.Limits;
+    /// <inheritdoc cref="NodeContext.Limits"/>
+    internal SizeLimits Limits => _context.Limits;
 
     /// <summary>Gets the sizes of the large values in the local store.</summary>
     internal LargeValueSizes LargeValues => _context.LargeValues;
@@ -223,8 +223,8 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         var settings = NodeSettings.From(user);
         SecuritySettings.ThrowIfMisplaced(user);
-        // A frame must hold the two values of a compare-and-set, in addition to the rest of its batch.
-        var maxFrameBytes = Math.Max(4 << 20, 2 * settings.Limits.MaxValueBytes + (2 << 20));
+        // A frame must hold the largest record, in addition to the rest of its batch.
+        var maxFrameBytes = Math.Max(4 << 20, settings.Limits.MaxCommitBytes + (2 << 20));
         var derived = ConfigurationFactory.ParseString(
             $$"""
             akka.remote.firecloud-udp {

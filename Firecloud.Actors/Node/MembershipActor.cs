@@ -48,6 +48,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly HealthSampler _healthSampler;
     private readonly HealthMonitor _health;
     private readonly RedisListeners[] _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
+
+    // The protocol version of each member's latest session. A member that is down may return with that version.
+    private readonly byte[] _versions = [.. Enumerable.Repeat(byte.MaxValue, Votes.MaxMembers)];
     private MemberProblems _problems;
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
@@ -202,6 +205,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         {
             _problems = _problems.With(member, HealthProblem.None);
             SetRedisListeners(member, RedisListeners.None);
+            SetVersion(member, byte.MaxValue);
         }
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
@@ -334,12 +338,20 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _bootstrap.OnHeartbeatResponse(response);
         _problems = _problems.With(response.From, response.Problem);
         SetRedisListeners(response.From, response.RedisListeners);
+        if (UdpTransport.FindPeer(Context.System, _node.Peers[response.From].Membership.Path.Address) is { } peer)
+            SetVersion(response.From, peer.Version);
         _health.OnHeartbeatResponse(response.From, response.Delays, nowMs - response.HeartbeatSentMs);
         // The cluster time must include this member's clock before the member counts towards a quorum.
         _node.Clock.OnSample(response.From, response.WallMs, response.HeartbeatSentMs, nowMs);
         UpdateClusterTime();
         if (_bootstrap.StaleStoreReason is { } reason)
             _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
+    }
+
+    private void SetVersion(int member, byte version)
+    {
+        _versions[member] = version;
+        _node.Limits = _node.Settings.Limits.ForVersion(_versions.Min());
     }
 
     private void SetRedisListeners(int member, RedisListeners listeners)

@@ -59,6 +59,9 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
     public ulong DeclaredClusterId;
 
+    /// <summary>The size limits that the oldest member supports, or null until the membership actor has set them.</summary>
+    public volatile SizeLimits? Limits;
+
     /// <summary>True until the node has completed its warm-up requests.</summary>
     public volatile bool IsWarmingUp;
 
@@ -184,6 +187,15 @@ internal sealed class NodeContext
     /// Gets the random ID that is generated at every start, so that ballots and request IDs from an earlier run are never reused.
     /// </summary>
     public ulong Boot { get; }
+
+    /// <summary>
+    /// Gets or sets the size limits that are in effect. They are lower than the settings while a member runs an older version.
+    /// </summary>
+    public SizeLimits Limits
+    {
+        get => _shared.Limits ?? Settings.Limits;
+        set => _shared.Limits = value;
+    }
 
     public NodeCounters Counters => _shared.Counters;
 

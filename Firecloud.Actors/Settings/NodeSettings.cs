@@ -35,7 +35,10 @@ internal sealed class NodeSettings
             );
         DeclaredClusterId = ClusterIdSetting.Read(reader) is var id && Configuration.Placement.Cell == 0 ? id : 0;
         Storage = new StorageSettings(reader, Configuration, Self, isSpare: Join is not null);
-        Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
+        Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20))
+        {
+            MaxCommitBytes = reader.ReadBytes("limits.transaction", 64 << 10, 48 << 20),
+        };
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
         Proposer = new ProposerLimits(

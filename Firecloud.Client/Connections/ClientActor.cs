@@ -220,7 +220,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         _rights = reply.Rights;
         var isRecreated = previousId != 0 && previousId != _seeds.ClusterId;
-        if (home is null || isRecreated || reply.Configuration.Epoch > home.Configuration.Epoch)
+        if (home is null || isRecreated || reply.Configuration.Epoch >= home.Configuration.Epoch)
             _sizeLimits = reply.Limits;
         if (home is null || (isRecreated && !CanContinue(home.Configuration, reply.Configuration)))
             CreateGateway(reply.Configuration);

@@ -16,6 +16,9 @@ public sealed class FirecloudLimits(int maxKeyBytes, int maxValueBytes, int maxT
     /// <summary>Gets the maximum number of keys that a transaction reads or writes.</summary>
     public int MaxTransactionKeys => maxTransactionKeys;
 
-    /// <summary>Gets the maximum size of a transaction's writes, including the keys and about 30 bytes for each key.</summary>
+    /// <summary>
+    /// Gets the maximum size of a transaction's writes, including the keys and about 30 bytes for each key. The setting is
+    /// <c>firecloud.limits.transaction</c>.
+    /// </summary>
     public long MaxTransactionBytes => maxTransactionBytes;
 }

@@ -179,7 +179,7 @@ internal sealed class CollectionReader(
     {
         // Cap the total size of the fetched B-tree pages, because in a maliciously crafted tree, pages can be much larger than
         // their parents declare.
-        var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxCommitBytes;
+        var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxRecordBytes;
         var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), timeoutMs)
         {
             Filter = (_, page) => (freeBytes -= page.Value?.Length ?? 0) < 0 ? page with { Value = [] } : page,

@@ -40,7 +40,7 @@ internal static class CommandsMarkdown
 
         ## Before you start
         - **Atomicity.** A command with several keys, such as MSET or RENAME, and a transaction (MULTI, EXEC, WATCH) are atomic over all of their
-          keys. They can use at most 8,192 keys and, by default, write at most 2 MiB. See [Transactions](redis-protocol.md#transactions).
+          keys. They can use at most 8,192 keys and, by default, write at most 16 MiB. See [Transactions](redis-protocol.md#transactions).
         - **Pipelining.** The commands of a connection take effect in the order sent. See [Pipelines](redis-protocol.md#pipelines).
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
           applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.

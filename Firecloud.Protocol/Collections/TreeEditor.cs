@@ -215,7 +215,7 @@ internal readonly struct TreeEditor(TreeReader reader)
     private long GetTargetBytes(long totalBytes) => totalBytes / ((totalBytes + PageBytes - 1) / PageBytes);
 
     private TreeNode CheckSize(TreeNode node) =>
-        reader.Pages.Limits.MaxCommitBytes * 3 / 4 is var maxBytes && node.Size > maxBytes
+        reader.Pages.Limits.MaxRecordBytes * 3 / 4 is var maxBytes && node.Size > maxBytes
             ? throw new CollectionRefusedException(
                 reader.Key,
                 $"needs {node.Size} bytes to distinguish members with the same prefix, but the limit is {maxBytes}",

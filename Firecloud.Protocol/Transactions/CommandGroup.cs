@@ -21,12 +21,16 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // reuse the pages, so a fetch should not end the batch early.
     private const int MaxPageWaitMs = 100;
 
-    // A transaction gets one additional timeout period for each multiple of this many keys.
+    // A transaction gets one additional timeout period for each multiple of this many keys, and of this many bytes.
     private const int KeysPerTimeout = 4096;
+    private const int BytesPerTimeout = 8 << 20;
 
     // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations, the host
     // therefore reads undeclared keys on demand.
     private const int MaxEvaluationsWithoutHints = 3;
+
+    // The scripts of a job queue take turns, and each can process a large backlog. A worker treats a timeout as a failed job.
+    private const int TimeoutsOfContendedScript = 6;
 
     // The queueing timeout multiplier for pipelines that span cells. One failed cell can make two transactions time out first.
     private const int TimeoutsAcrossCells = 3;
@@ -44,7 +48,6 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private int _maxCommands = MaxCommands;
     private HashSet<Key>? _absentPages;
     private bool _hasTimedOut;
-    private long _progressMs = long.MinValue;
 
     // The state of the current transaction.
     private readonly List<(Pipeline Pipeline, GroupCommand Command)> _batch = [];
@@ -54,6 +57,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
 
     /// <summary>Gets the pipelines that have not completed.</summary>
     public IReadOnlyList<Pipeline> Pipelines => _pipelines;
+
+    /// <summary>
+    /// Gets or sets the time of the latest commit of this group or of a group that it has waited for, on the monotonic clock in
+    /// milliseconds. Queued commands time out only while no progress is made.
+    /// </summary>
+    public long ProgressMs { get; set; } = long.MinValue;
 
     /// <summary>Gets the working copy of the keys, against which the host evaluates the <see cref="Current"/> command.</summary>
     public Workspace Workspace { get; private set; } = null!;
@@ -120,7 +129,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         _result = null;
         _lastAttempt = null;
         _mustRunAlone = false;
-        var freeBytes = context.Limits.MaxCommitBytes / 2;
+        var freeBytes = context.Limits.MaxLoggedBytes / 2;
         foreach (var pipeline in _pipelines)
         {
             var commands = pipeline.Commands;
@@ -149,7 +158,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (pipeline.CompletedCount < commands.Count && pipeline is { IsDeferred: false, IsSplit: false, WriteToFence: null })
         {
             var maxWaitMs = (pipeline.SpansCells ? TimeoutsAcrossCells : 1L) * timeoutMs;
-            if (context.NowMs < Math.Max(pipeline.SubmittedMs, _progressMs) + maxWaitMs)
+            if (context.NowMs < Math.Max(pipeline.SubmittedMs, ProgressMs) + maxWaitMs)
                 return false;
             for (; pipeline.CompletedCount < commands.Count; pipeline.CompletedCount++)
                 commands[pipeline.CompletedCount].Result ??= OperationResult.Refused(
@@ -196,9 +205,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private IEnumerable<Phase> RunTransaction(TransactionKey[] keys, Action<IEnumerator<Phase>> finish)
     {
         var first = _batch[0].Pipeline;
-        var transaction = new Transaction(context, keys, timeoutMs * (1 + (keys.Length / KeysPerTimeout)), first.Priority)
+        var transaction = new Transaction(context, keys, GetTimeoutMs(), first.Priority)
         {
             MayLockReads = first.MayLock,
+            ContendedTimeoutMs = _batch.Exists(entry => entry.Command.MayUseAnyKey) ? TimeoutsOfContendedScript * timeoutMs : 0,
             MaxAttempts = _batch.Exists(entry => entry.Pipeline.MaySplit) ? MaxAttemptsAcrossCells : int.MaxValue,
         };
         var phases = transaction.Run().GetEnumerator();
@@ -238,6 +248,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 Workspace.WantsHints = evaluations > MaxEvaluationsWithoutHints;
                 foreach (var phase in Evaluate(transaction.Keys, attempt.IsValidated))
                     yield return phase;
+                transaction.ExtendTimeout(GetTimeoutMs());
                 // A refused command may have used up a time limit, so its next evaluation must be the last.
                 transaction.NeedsSnapshot |= _batch.Exists(entry => entry.Command.Abort is { Kind: ResultKind.Refused });
                 attempt.Committer.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
@@ -257,6 +268,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             yield return Phase.Publication;
         if (hasPhase)
             finish(phases);
+    }
+
+    private int GetTimeoutMs()
+    {
+        var bytes = Workspace.ReadBytes + Workspace.WrittenBytes;
+        return timeoutMs * (1 + (Workspace.KeyCount / KeysPerTimeout) + (int)(bytes / BytesPerTimeout));
     }
 
     // Evaluates the batch in order. Commands that exceed the transaction's limits are left for the next transaction.
@@ -322,7 +339,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     {
         if (result.Kind == ResultKind.Done)
         {
-            _progressMs = context.NowMs;
+            ProgressMs = context.NowMs;
             _maxCommands = Math.Min(2 * _maxCommands, MaxCommands);
         }
         if (result.Kind == ResultKind.Refused)

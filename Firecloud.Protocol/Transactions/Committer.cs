@@ -81,6 +81,11 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
             Result = OperationResult.Applied;
             yield break;
         }
+        if (attempt.Mode == CommitMode.Log && attempt.Keys.Sum(GetValueBytes) > context.Limits.MaxLoggedBytes)
+        {
+            attempt.OnTooLargeForLog();
+            yield break;
+        }
         _freesSpace = FreesSpace();
         if (writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor)))
         {
@@ -117,25 +122,28 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         Result = GetResult(leader.Id);
     }
 
+    private static long GetValueBytes(TransactionKey key) => key.HasChanges ? key.Changes.Current.Value?.Length ?? 0 : 0;
+
     private (Key, Operation) Propose(TransactionPart part, TransactionPart leader)
     {
         TransactionWrite[] writes = [.. part.Keys.Select(key => key.Write).OfType<TransactionWrite>()];
         part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes);
         var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
         var (slot, operation) = CreateSlotWrite(part, record);
-        if (Validate(writes, operation.Value!.Length) is { } error)
+        part.ProposalBytes = operation.Value!.Length;
+        if (Validate(writes, part.ProposalBytes) is { } error)
             attempt.Abort(OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written."));
         return (slot, operation);
     }
 
-    // Replaces the compare-and-set of the commit slot with a Commit operation, unless the read keys make it too large.
+    // Replaces the compare-and-set of the commit slot with a Commit operation, unless it is too large for the log.
     private bool TryProposeToLog(TransactionPart part, List<(Key, Operation)> writes)
     {
-        var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen));
-        var commit = (part.Proposal! with { Reads = [.. reads], KeepsLocks = KeepsLocks }).Encode();
+        var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen)).ToArray();
+        var commit = (part.Proposal! with { Reads = reads, KeepsLocks = KeepsLocks }).Encode();
         writes[0] = (part.Slot!.Key, TransactionStep.CreateCommit(part.Slot.Version, commit) with { FreesSpace = _freesSpace });
-        if (context.Limits.ValidateCommit(commit.Length) is not null)
-            attempt.StopSpeculating();
+        if (commit.Length > context.Limits.MaxLoggedBytes || reads.Length > CommitRecord.MaxReads)
+            attempt.OnTooLargeForLog();
         return !attempt.HasFailed;
     }
 
@@ -173,7 +181,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         }
         else if (commit.Results[0].Outcome == Outcome.TooLarge)
         {
-            attempt.StopSpeculating();
+            attempt.OnTooLargeForLog();
         }
         else if (commit.Results[0].Outcome == Outcome.Conflict)
         {
@@ -252,7 +260,19 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         yield return finish;
         if (!finish.IsDone)
             attempt.Parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
+        foreach (var part in attempt.Parts.FindAll(HoldsLargeCommit))
+        {
+            var clear = new Phase([(part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, CommitRecord.Empty))], timeoutMs);
+            yield return clear;
+            part.ReusesSlot = false;
+            if (clear.Results[0] is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+                attempt.OnSlotWritten(part, clear.Results[0]);
+        }
     }
+
+    // A finished commit is no longer needed. A large one must not stay in its slot, where a new owner or a repair would read it.
+    private bool HoldsLargeCommit(TransactionPart part) =>
+        part is { Outcome: ResultKind.Done, ReusesSlot: true } && part.ProposalBytes > context.Limits.MaxLoggedBytes;
 
     private string DescribeCell(string preposition, Key key) =>
         context.MultiCellMap is { } map ? $"{preposition} cell {map.Locate(key).Cell}" : "";

@@ -97,6 +97,7 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
         foreach (var successor in entry.Successors)
         {
             successor.BlockerCount--;
+            successor.Group.ProgressMs = Math.Max(successor.Group.ProgressMs, group.ProgressMs);
             if (!successor.IsBlocked && StartOrQueue(successor) is { } started)
                 ready.Add(started);
         }

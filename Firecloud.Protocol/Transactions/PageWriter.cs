@@ -61,7 +61,7 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
     private void EncodeRoots()
     {
         var limits = context.Limits;
-        var freeBytes = limits.MaxCommitBytes - CommitRecord.MaxWriteOverheadBytes;
+        var freeBytes = limits.MaxLoggedBytes - CommitRecord.MaxWriteOverheadBytes;
         foreach (var key in attempt.Keys.Where(key => key.HasChanges))
             freeBytes -= key.Key.Length + (key.Changes.Current.Value?.Length ?? 0) + CommitRecord.MaxWriteOverheadBytes;
         foreach (var key in attempt.Keys.Where(IsNeededFor))

@@ -16,7 +16,7 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="priority">The result of <see cref="TransactionContext.CreatePriority"/>.</param>
 internal sealed class Transaction(TransactionContext context, TransactionKey[] keys, int timeoutMs, long priority)
 {
-    /// <summary>The maximum number of keys in a transaction.</summary>
+    /// <summary>The maximum number of keys that a transaction declares, and of keys that it writes.</summary>
     public const int MaxKeys = CommitRecord.MaxKeys;
 
     // The time reserved for a fast commit. No commit starts with less time left, because its outcome could be unknown.
@@ -25,7 +25,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
-    private readonly long _deadlineMs = context.NowMs + timeoutMs;
+    private readonly long _startMs = context.NowMs;
+    private int _timeoutMs = timeoutMs;
     private int _lockTimeoutMs = context.LockTimeoutMs;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
 
@@ -59,6 +60,12 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public int MaxAttempts { get; init; } = int.MaxValue;
 
+    /// <summary>
+    /// Gets the timeout that applies after a conflict, in milliseconds, if it is longer. A conflict shows that the owners respond
+    /// and that an older transaction has its turn.
+    /// </summary>
+    public int ContendedTimeoutMs { get; init; }
+
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 
@@ -74,13 +81,13 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
 
     internal int LockTimeoutMs => context.ScaleLockTimeout(_lockTimeoutMs) + LockExtensionMs;
 
-    internal long FinishTimeoutMs => Result is null ? RemainingMs : Math.Max(timeoutMs, 5000);
+    internal long FinishTimeoutMs => Result is null ? RemainingMs : Math.Max(_timeoutMs, 5000);
 
-    internal long RemainingMs => _deadlineMs - context.NowMs;
+    internal long RemainingMs => _startMs + _timeoutMs - context.NowMs;
 
     internal long RemainingUntilCommitMs => RemainingMs - (IsReadOnly ? 0 : CommitReserveMs);
 
-    private int CommitReserveMs => Math.Min(timeoutMs / 4, Math.Max(FastCommitReserveMs, 2 * context.WriteMs));
+    private int CommitReserveMs => Math.Min(_timeoutMs / 4, Math.Max(FastCommitReserveMs, 2 * context.WriteMs));
 
     /// <summary>Returns a refusal if a transaction has too many keys, or null if the count is within the limit.</summary>
     public static OperationResult? ValidateKeyCount(int count) =>
@@ -90,6 +97,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 RefusalCode.BadRequest,
                 $"The transaction has {count} keys, but the limit is {MaxKeys}. Nothing was written. Split it into smaller ones."
             );
+
+    /// <summary>Raises the timeout, which counts from the start of the transaction, to at least the given milliseconds.</summary>
+    public void ExtendTimeout(int minTimeoutMs) => _timeoutMs = Math.Max(_timeoutMs, minTimeoutMs);
 
     /// <inheritdoc cref="TransactionAttempt.Abort"/>
     public void Abort(in OperationResult result) => Attempt!.Abort(result);
@@ -101,7 +111,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public void Acquire(TransactionKey key)
     {
         Attempt!.Grow(key);
-        key.IsContended |= MayLockReads && Attempts > MaxOptimisticAttempts;
+        key.IsContended |= MayLockReads && Attempts > MaxOptimisticAttempts && Keys.Count <= MaxKeys;
         IsReadOnly = IsReadOnly && !key.MayWrite;
     }
 
@@ -131,18 +141,24 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // Drops the keys that were added during the failed attempt, because they may have been derived from stale values. The key
-    // whose lock blocked the attempt is kept, so that the retry waits for it.
+    // Drops the keys that were added during the failed attempt, because they may have been derived from stale values, unless only
+    // its size has made it fail. The key whose lock blocked the attempt is kept, so that the retry waits for it.
     private void PrepareRetry()
     {
-        Keys.RemoveRange(keys.Length, Keys.Count - keys.Length);
-        if (BlockedKey is { } blocked && !Keys.Contains(blocked))
-            Keys.Add(blocked);
+        var keepsKeys = Attempt!.IsTooLargeForLog;
+        if (!keepsKeys)
+            Keys.RemoveRange(keys.Length, Keys.Count - keys.Length);
+        if (BlockedKey is { } blocked)
+        {
+            ExtendTimeout(ContendedTimeoutMs);
+            if (!Keys.Contains(blocked))
+                Keys.Add(blocked);
+        }
         foreach (var key in Keys)
         {
             key.MayBeLocked = false;
             key.IsAcquired = false;
-            key.IsContended |= MayLockReads && Attempts >= MaxOptimisticAttempts;
+            key.IsContended |= MayLockReads && Attempts >= MaxOptimisticAttempts && !keepsKeys;
         }
     }
 
@@ -167,7 +183,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     internal OperationResult CreateTimeout() =>
         OperationResult.Refused(
             RefusalCode.TimedOut,
-            $"The transaction did not complete within {timeoutMs} ms (attempts: {Attempts}). Its keys may be in heavy use, or the "
+            $"The transaction did not complete within {_timeoutMs} ms (attempts: {Attempts}). Its keys may be in heavy use, or the "
                 + $"nodes{(_silentCells is null ? "" : $" of cell {string.Join(" or cell ", _silentCells)}")} "
                 + "may be unreachable. Nothing was written, so it is safe to retry."
         );

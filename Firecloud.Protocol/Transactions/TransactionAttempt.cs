@@ -15,8 +15,12 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     // The lock timeout grows by 1 ms per this many keys, because a large transaction holds its locks longer.
     private const int KeysPerTimeoutMs = 4;
 
+    // Larger reads and checks are divided into several phases, because a gateway limits the number of its pending requests.
+    private const int MaxKeysPerPhase = 4096;
+
     private State _state = State.Acquiring;
-    private long _evaluationStartMs;
+    private readonly int _firstLockTimeoutMs = transaction.LockTimeoutMs;
+    private long? _evaluationStartMs; // The start of the first evaluation.
     private Dictionary<Key, OperationResult>? _unavailable;
 
     private enum State
@@ -41,6 +45,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     public bool HasFailed => _state == State.Failed;
 
+    public bool IsTooLargeForLog { get; private set; }
+
     public long RemainingMs => transaction.RemainingMs;
 
     public long RemainingUntilCommitMs => transaction.RemainingUntilCommitMs;
@@ -61,10 +67,12 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
             Parts.ForEach(PrepareLock);
             foreach (var phase in ReadAndCheck())
                 yield return phase;
-            _evaluationStartMs = context.NowMs;
-            if (!HasFailed)
-                yield return Phase.Evaluation;
+            if (HasFailed)
+                break;
+            _evaluationStartMs ??= context.NowMs;
+            yield return Phase.Evaluation;
         } while (_state == State.Acquiring && transaction.TryContinue());
+        ExtendLockTimeout(workMs: 0);
         // Without writes, there is no commit that would validate the reads.
         if (_state == State.Speculative && !Keys.Exists(key => key.HasChanges))
         {
@@ -77,6 +85,9 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
                 yield return phase;
             transaction.Result ??= Committer.Result;
         }
+        // An owner may have overwritten the slots to break the locks, which would fail the next commit that uses them.
+        if (context.NowMs - _evaluationStartMs > _firstLockTimeoutMs)
+            Parts.ForEach(part => part.ReusesSlot &= part.Outcome == ResultKind.Done);
         Become(State.Finishing);
         foreach (var phase in Committer.Finish(transaction.FinishTimeoutMs))
             yield return phase;
@@ -156,6 +167,12 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         Keys.ForEach(key => key.IsContended = true);
     }
 
+    public void OnTooLargeForLog()
+    {
+        IsTooLargeForLog = true;
+        StopSpeculating();
+    }
+
     // Fails the attempt, and makes the later ones use replicated locks.
     public void StopSpeculating()
     {
@@ -163,14 +180,13 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         transaction.PreferredMode = CommitMode.ReplicatedLocks;
     }
 
-    // Extends the lock timeout of later attempts to cover the evaluation so far plus workMs of upcoming work. Fails the current
-    // attempt early if its locks would probably expire during that work, so that the work is not done twice.
+    // Fails the attempt early if its locks would probably expire during workMs of upcoming work, so that the work is not done
+    // twice.
     public void ReserveLockTime(long workMs)
     {
         if (Math.Min(workMs, TransactionLock.MaxTimeoutMs) > transaction.LockTimeoutMs)
             Fail();
-        transaction.LockExtensionMs = (int)
-            Math.Min(2 * (context.NowMs - _evaluationStartMs + workMs), TransactionLock.MaxTimeoutMs);
+        ExtendLockTimeout(workMs);
     }
 
     public void ReturnSlots()
@@ -181,6 +197,13 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
                 context.ReturnSlot(part.Slot!);
             part.ReusesSlot = false;
         }
+    }
+
+    // Extends the lock timeout of later attempts to cover the evaluations so far plus workMs of upcoming work.
+    private void ExtendLockTimeout(long workMs)
+    {
+        var neededMs = 2 * (context.NowMs - (_evaluationStartMs ?? context.NowMs) + workMs);
+        transaction.LockExtensionMs = (int)Math.Clamp(neededMs, transaction.LockExtensionMs, TransactionLock.MaxTimeoutMs);
     }
 
     // The commit log of a cell covers only the shards that the cell serves and that are not moving.
@@ -302,12 +325,13 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         var holdsLock = Keys.Exists(key => key.MayBeLocked);
         var all = Keys.ToArray();
         var unread = Array.FindAll(all, key => !key.IsAcquired);
-        if (!HasFailed && unread.Length > 0)
+        for (var first = 0; first < unread.Length && !HasFailed; first += MaxKeysPerPhase)
         {
             var locks = Parts.Exists(part => part.Lock is not null);
-            var read = CreateRead(unread, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
+            var keys = GetPhaseKeys(unread, first);
+            var read = CreateRead(keys, locks ? priority : TransactionStep.AlwaysWaits, holdsLock || (locks && first > 0));
             yield return read;
-            OnRead(unread, read);
+            OnRead(keys, read);
         }
         if (!HasFailed)
             SelectMode();
@@ -336,13 +360,18 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     // checked too, because an unconditional write can overwrite a lock.
     private IEnumerable<Phase> Check(TransactionKey[] all)
     {
-        if (all.Length == 0)
-            yield break;
-        var requests = Array.ConvertAll(all, key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen)));
-        var check = new Phase(requests, RemainingUntilCommitMs) { IsUrgent = true, IsCancellable = true };
-        yield return check;
-        OnChecked(all, check);
+        for (var first = 0; first < all.Length && !HasFailed; first += MaxKeysPerPhase)
+        {
+            var keys = GetPhaseKeys(all, first);
+            var requests = Array.ConvertAll(keys, key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen)));
+            var check = new Phase(requests, RemainingUntilCommitMs) { IsUrgent = true, IsCancellable = true };
+            yield return check;
+            OnChecked(keys, check);
+        }
     }
+
+    private static TransactionKey[] GetPhaseKeys(TransactionKey[] keys, int first) =>
+        keys.Length <= MaxKeysPerPhase ? keys : keys[first..Math.Min(first + MaxKeysPerPhase, keys.Length)];
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {

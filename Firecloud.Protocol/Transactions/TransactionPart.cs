@@ -29,6 +29,9 @@ internal sealed class TransactionPart(int id)
     /// <summary>Gets or sets the commit that the attempt proposes, or null if the part writes nothing.</summary>
     public CommitRecord? Proposal { get; set; }
 
+    /// <summary>Gets or sets the encoded size of <see cref="Proposal"/>, in bytes.</summary>
+    public int ProposalBytes { get; set; }
+
     /// <summary>Gets or sets the outcome of writing the proposed commit record.</summary>
     public ResultKind Outcome { get; set; } = ResultKind.Refused;
 

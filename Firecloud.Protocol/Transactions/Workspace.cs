@@ -13,6 +13,12 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="timeoutMs">The timeout for fetching the B-tree pages of one evaluation, in milliseconds.</param>
 internal sealed class Workspace(TransactionContext context, Pipeline payer, int timeoutMs)
 {
+    /// <summary>
+    /// The maximum number of keys, including those that are only read. A job queue deletes about six keys for each job, of which
+    /// only one exists.
+    /// </summary>
+    public const int MaxKeys = 8 * Transaction.MaxKeys;
+
     // A value of at least this size is discarded if no command needs it.
     private const int MinDiscardedBytes = 256;
 
@@ -30,7 +36,6 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private long _treeBytes; // The size of the changed B-trees' nodes that are not stored as separate pages.
     private TreeEvaluator? _trees;
     private int _writeCount;
-    private int _commandKeyCount;
 
     /// <summary>
     /// Gets or sets a value indicating whether the caller should read each undeclared key without a lock and pass the result to
@@ -40,6 +45,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
     public long WrittenBytes => _commitBytes + _treeBytes;
+
+    /// <summary>Gets the size of the values and B-tree pages that have been read, in bytes.</summary>
+    public long ReadBytes => _readBytes + PageBytes;
 
     /// <summary>Gets the total size of the elements that operations have read from B-trees, in bytes.</summary>
     public long SelectedBytes { get; private set; }
@@ -56,11 +64,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>
     /// Gets the refusal if the current command has exceeded a limit, or null. The caller should then stop the command.
     /// </summary>
-    public OperationResult? Violation =>
-        ReadFailure
-        ?? TreeFailure?.Result
-        ?? Transaction.ValidateKeyCount(_entries.Count > CommitRecord.MaxReads ? _entries.Count : _commandKeyCount)
-        ?? ValidateCommitSize();
+    public OperationResult? Violation => ReadFailure ?? TreeFailure?.Result ?? ValidateSize();
 
     /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>
     internal OperationResult? ReadFailure { get; private set; }
@@ -81,11 +85,12 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     internal int KeyCount => _entries.Count;
 
-    /// <summary>Gets a value indicating whether the commands so far may not fit into one transaction.</summary>
+    /// <summary>Gets a value indicating whether the commands so far are too large to share a transaction.</summary>
     internal bool IsFull =>
         _entries.Count > Transaction.MaxKeys
+        || _guesses.Count > CommandGroup.MaxCommands
         || TreeFailure is not null
-        || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxCommitBytes;
+        || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxLoggedBytes;
 
     /// <summary>
     /// Gets a value indicating whether the current command has used a key that belongs to another transaction part, which commits
@@ -142,23 +147,21 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             entry = _entries[key];
         }
         CrossesParts |= entry.Part != _part;
-        if (entry.LastUser != CommandNumber)
-        {
-            entry.LastUser = CommandNumber;
-            _commandKeyCount++;
-        }
         ProcessedBytes +=
             (entry.Changes.Current.Value?.Length ?? 0) + (operation.Value?.Length ?? 0) + (operation.Update?.Offset ?? 0);
         if (operation.IsRead)
             return TryApply(entry, operation, mustBeShort, out result);
-        if (!entry.MayWrite && entry.IsAcquired)
-            _guesses.Add((entry, entry.Read, entry.Changes));
         if (entry.LastWriter != CommandNumber)
             _savepoint.Add((entry, entry.Changes.Save()));
+        var wasWritable = entry.MayWrite;
         entry.MayWrite = true;
         entry.LastWriter = CommandNumber;
         var before = entry.Changes.Current;
         var fetch = TryApply(entry, operation, mustBeShort, out result);
+        // An operation that changes nothing, such as the deletion of an absent key, counts as a read and needs no lock.
+        entry.MayWrite = wasWritable || entry.HasChanges;
+        if (entry.MayWrite && !wasWritable && entry.IsAcquired)
+            _guesses.Add((entry, entry.Read, entry.Changes));
         if (entry.Changes.Current != before)
         {
             HasWrites = true;
@@ -283,7 +286,6 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         TreeFailure = null;
         _savepoint.Clear();
         CommandNumber++;
-        _commandKeyCount = 0;
         HasWrites = false;
     }
 
@@ -314,10 +316,16 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return true;
     }
 
-    private OperationResult? ValidateCommitSize() =>
-        _limits.ValidateCommit(_commitBytes) is { } error
-            ? OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.")
-            : null;
+    private OperationResult? ValidateSize()
+    {
+        const string Remedy = "Use fewer keys in each transaction.";
+        var error =
+            _writeCount > Transaction.MaxKeys
+                ? $"The transaction writes more than the limit of {Transaction.MaxKeys} keys. {Remedy}"
+            : _entries.Count > MaxKeys ? $"The transaction uses more than the limit of {MaxKeys} keys. {Remedy}"
+            : _limits.ValidateCommit(_commitBytes);
+        return error is null ? null : OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+    }
 
     // Returns the transaction part for a command, or null if none fits. Commands that share a key must commit together, and the
     // commit slot must be in a cell that stores one of the command's keys.
@@ -427,9 +435,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     {
         public int ReadBytes { get; set; }
 
-        // The sequence numbers of the last command that used the key and of the last command that wrote it.
-        public int LastUser { get; set; }
-
+        // The sequence number of the last command that wrote the key.
         public int LastWriter { get; set; }
     }
 }

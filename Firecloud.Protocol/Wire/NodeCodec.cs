@@ -13,6 +13,7 @@ internal static class NodeCodec
     private const byte HasPrefixes = 4;
     private const byte HasPlacement = 8;
     private const byte HasRedisAddresses = 16;
+    private const byte HasCommitLimit = 32;
 
     // The flag bits of membership commands, heartbeat responses and admin replies. Each message type has its own flags byte.
     private const byte IsDryRun = 1;
@@ -143,7 +144,9 @@ internal static class NodeCodec
         var (isReadOnly, prefixes) = reply.Rights;
         var rights = (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0);
         var addresses = reply.RedisClusterAddresses;
+        var hasCommitLimit = reply.Limits.MaxCommitBytes > reply.Limits.MaxRecordBytes;
         var parts = (reply.Placement is null ? 0 : HasPlacement) | (addresses.Count > 0 ? HasRedisAddresses : 0);
+        parts |= hasCommitLimit ? HasCommitLimit : 0;
         writer.WriteByte((byte)(rights | (reply.Ready ? IsReady : 0) | parts));
         if (prefixes.Count > 0)
             writer.WriteInt32(prefixes.Count);
@@ -156,6 +159,8 @@ internal static class NodeCodec
             writer.WriteInt32(addresses.Count);
         foreach (var address in addresses)
             writer.WriteString(address);
+        if (hasCommitLimit)
+            writer.WriteInt32((int)reply.Limits.MaxCommitBytes);
     }
 
     public static ConfigurationReply ReadConfiguration(ref ByteReader reader)
@@ -166,7 +171,7 @@ internal static class NodeCodec
         var shards = reader.ReadInt32();
         var maxKey = reader.ReadInt32();
         var maxValue = reader.ReadInt32();
-        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement | HasRedisAddresses);
+        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement | HasRedisAddresses | HasCommitLimit);
         var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
         for (var i = 0; i < prefixes.Length; i++)
             prefixes[i] = reader.ReadBytes();
@@ -176,7 +181,8 @@ internal static class NodeCodec
         var addresses = new string[(flags & HasRedisAddresses) != 0 ? reader.ReadCount(1) : 0];
         for (var i = 0; i < addresses.Length; i++)
             addresses[i] = reader.ReadString();
-        return new ConfigurationReply(from, configuration, new SizeLimits(maxKey, maxValue), (flags & IsReady) != 0)
+        var limits = new SizeLimits(maxKey, maxValue) { MaxCommitBytes = (flags & HasCommitLimit) != 0 ? reader.ReadInt32() : 0 };
+        return new ConfigurationReply(from, configuration, limits, (flags & IsReady) != 0)
         {
             ClusterId = clusterId,
             Rights = new ClientRights((flags & IsReadOnly) != 0, prefixes),

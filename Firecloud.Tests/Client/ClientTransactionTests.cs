@@ -209,7 +209,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         await AssertInvalidAsync(write.Copy().Then(many.Select(Get)), "8193 keys, but the limit is 8192");
         await AssertInvalidAsync(write.Copy().Then(Get(new byte[101])), "101 bytes, but the limit is 100");
         await AssertInvalidAsync(write.Copy().Then(Put(B, new byte[large.Length + 1])), "firecloud.limits.value");
-        await AssertInvalidAsync(write.Copy().Then(Put(B, large), Put(C, large)), "twice firecloud.limits.value");
+        await AssertInvalidAsync(write.Copy().Then(many[..16].Select(key => Put(key, large))), "firecloud.limits.transaction");
         await AssertRefusedAsync(RefusalReason.WrongType, client.ExecuteAsync(write.Copy().Then(Put(B, "text"), Increment(B))));
         await AssertRefusedAsync(
             RefusalReason.InvalidRequest,

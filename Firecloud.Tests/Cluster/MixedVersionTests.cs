@@ -69,6 +69,29 @@ public sealed class MixedVersionTests
     }
 
     [Fact]
+    public async Task Large_commits_are_refused_until_every_member_accepts_them()
+    {
+        const int Older = SizeLimits.LargeCommitsVersion - 1;
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync();
+        string[] command = ["MSET", .. "abcde".SelectMany(key => new[] { $"{key}", new string(key, 1 << 20) })];
+
+        await RestartAsync(Older, expectedLimit: 2 << 20);
+        Assert.Matches("^-ERR MSET: .* the limit is 2097152", await client.ExecuteAsync(command));
+
+        await RestartAsync(Current, expectedLimit: 16 << 20);
+        Assert.Equal("+OK", await client.ExecuteAsync(command));
+
+        async Task RestartAsync(int maxVersion, long expectedLimit)
+        {
+            await cluster.CrashAsync(2);
+            cluster.StartNode(2, Advertise(Older, maxVersion));
+            await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == expectedLimit, "the limit", 60);
+            await cluster.UntilAsync(0, Settling.AllVote);
+        }
+    }
+
+    [Fact]
     public async Task Cluster_rejects_a_node_with_an_incompatible_protocol_version()
     {
         const int Rejected = 3;

@@ -100,7 +100,7 @@ public sealed class JournalContractTests(ContractFixture fixture) : IClassFixtur
         {
             "unserializable" => [new Tagged("x", [_id]), Note.Unwritable],
             "large event" => ["x", new byte[1 << 20]],
-            "large write" => [new byte[800_000], new byte[800_000], new byte[800_000]],
+            "large write" => [.. Enumerable.Repeat(new byte[800_000], 21)],
             _ => [.. Enumerable.Repeat("x", 8192)],
         };
         var (n, rejected) = (invalid.Length, new string('r', invalid.Length));

@@ -115,7 +115,11 @@ public sealed class MultiKeyTransactionTests
     [Fact]
     public async Task Transaction_writes_nothing_when_it_exceeds_a_limit()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1MiB", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "max-output = 1MiB",
+            "firecloud.limits.transaction = 2 MiB",
+            [1]
+        );
         await using var client = await cluster.ConnectAsync();
         var (keys, large) = (Keys(8192), new string('x', 800_000));
         var responses = await client.PipelineAsync(["WATCH", .. keys], ["MULTI"], ["SET", "a", "1"], ["EXEC"]);

@@ -141,7 +141,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("local s = string.rep('x', 1e6) table.concat({s, s, s, s, s})", Memory)]
     [InlineData("local s = string.rep('x', 1e6) redis.call('MGET', s, s, s, s, s)", Memory)]
     [InlineData("local k = KEYS[1] redis.call('SETRANGE', k, 1e6, 'x') redis.call('MGET', k, k, k, k, k)", Memory)]
-    [InlineData("for i = 1, 5 do redis.call('SETRANGE', KEYS[1] .. i, 1e6, 'x') end", "twice firecloud.limits.value")]
+    [InlineData("for i = 1, 5 do redis.call('SETRANGE', KEYS[1] .. i, 1e6, 'x') end", "firecloud.limits.transaction")]
     [InlineData("local t = {} for i = 1, 32769 do t[-i] = 1 end", "more than 32768 keys")]
     // This string buffer must not be mistaken for an oversized Lua hash table of the same size.
     [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)]
@@ -195,12 +195,6 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         Assert.Matches("more than 1000 levels", await client.EvalAsync(Write + "local t = {} t[1] = t return t", key));
         string[] keys = [key, .. Enumerable.Range(0, 8192).Select(i => $"k{i}")];
         Assert.Matches("^-ERR EVAL: .* 8193 keys, but the limit is 8192", await client.EvalAsync(Write, keys));
-        var reads =
-            "for i = 0, 9 do local t = {} for j = 1, 1000 do t[j] = ARGV[i * 1000 + j] end redis.call('EXISTS', unpack(t)) end";
-        Assert.Matches(
-            "^-ERR EVAL: .* 8193 keys, but the limit is 8192",
-            await client.ExecuteAsync(["EVAL", Write + reads, "1", key, .. Enumerable.Range(0, 10_000).Select(i => $"k{i}")])
-        );
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
     }
 

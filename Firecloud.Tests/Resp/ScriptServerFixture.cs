@@ -27,7 +27,7 @@ public sealed class ScriptServerFixture : IAsyncLifetime
             scripts { max-instructions = 1000000, max-memory = 4 MiB, max-time = 60 s }
             users = ["boss {{Hash}} admin", "app {{Hash}} write app:", "reader {{Hash}} read", "plain {{Hash}} write/no-scripts"]
             """,
-            "firecloud.request-timeout = 30 s",
+            "firecloud { request-timeout = 30 s, limits.transaction = 2 MiB }",
             [1, 1, 1]
         );
     }

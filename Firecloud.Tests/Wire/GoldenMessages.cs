@@ -264,6 +264,16 @@ internal static class GoldenMessages
         ("status reply", new StatusReply("{}"u8.ToArray()), "0109 0000000000000000 027B7D"),
         ("configuration request", new ConfigurationRequest(), "010A 0000000000000000"),
         (
+            "configuration reply with a commit limit",
+            new ConfigurationReply(
+                0,
+                Configuration.Create([new("a", 1)], [1], 1, 1),
+                new(1, 1) { MaxCommitBytes = 16 << 20 },
+                true
+            ),
+            "010B 0000000000000000 00 00 01 01 01 01 21 01 0161010101 80808008"
+        ),
+        (
             "configuration reply",
             new ConfigurationReply(1, Configuration.Create([new("a", 1), new("b", 2)], [2, 1], 256, 1), new(1024, 1 << 20), true)
             {

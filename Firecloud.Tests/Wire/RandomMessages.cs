@@ -487,7 +487,7 @@ internal sealed class RandomMessages(Random random)
                 random.Next(1, 257),
                 Epoch()
             ),
-            new SizeLimits(random.Next(), random.Next()),
+            new SizeLimits(random.Next(), random.Next()) { MaxCommitBytes = random.Next() },
             NextBool()
         )
         {

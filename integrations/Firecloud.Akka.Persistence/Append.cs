@@ -21,8 +21,9 @@ internal sealed record Append(string PersistenceId, long Expected, List<EventRec
 /// <param name="IndexBytes">The size of the largest tag index entry.</param>
 internal readonly record struct WriteSize(int Keys, long Bytes, long IndexBytes)
 {
-    // The maximum number of keys per group commit. A larger transaction would gain little and hold its locks for longer.
+    // The limits of a group commit. A larger transaction would gain little and hold its locks for longer.
     private const int MaxGroupKeys = 2048;
+    private const int MaxGroupBytes = 2 << 20;
 
     // Size allowances, in bytes, for each key's numeric suffix and for the encoding of the transaction's commit.
     private const int KeyOverhead = 64;
@@ -58,7 +59,9 @@ internal readonly record struct WriteSize(int Keys, long Bytes, long IndexBytes)
 
     /// <summary>Returns true if several writes of this total size may share a transaction.</summary>
     public bool FitsGroup(FirecloudLimits limits) =>
-        Keys <= MaxGroupKeys && Bytes + CommitOverhead <= limits.MaxTransactionBytes && IndexBytes <= limits.MaxValueBytes;
+        Keys <= MaxGroupKeys
+        && Bytes + CommitOverhead <= Math.Min(MaxGroupBytes, limits.MaxTransactionBytes)
+        && IndexBytes <= limits.MaxValueBytes;
 
     private static void Require(string subject, long bytes, long limit)
     {

@@ -1,8 +1,8 @@
 <?php
 // Usage: php -d zend.assertions=1 laravel.php PORT. Checks the cache and the queue with the settings of a new application.
-require 'Illuminate/autoload.php';
+require __DIR__ . '/laravel_app.php';
 
-use Illuminate\Support\Facades\{Cache, Facade, Queue};
+use Illuminate\Support\Facades\{Cache, Queue};
 
 class RecordJob implements Illuminate\Contracts\Queue\ShouldQueue
 {
@@ -21,27 +21,6 @@ class RecordJob implements Illuminate\Contracts\Queue\ShouldQueue
         }
     }
 }
-
-$server = ['host' => '127.0.0.1', 'password' => null, 'port' => $argv[1]];
-$app = new Illuminate\Foundation\Application();
-$app->instance('config', new Illuminate\Config\Repository([
-    'database' => ['redis' => [
-        'client' => 'phpredis',
-        'options' => ['cluster' => 'redis', 'prefix' => 'laravel_database_'],
-        'default' => $server + ['database' => '0'],
-        'cache' => $server + ['database' => '1'],
-    ]],
-    'cache' => ['default' => 'redis', 'prefix' => 'laravel_cache', 'stores' => [
-        'redis' => ['driver' => 'redis', 'connection' => 'cache', 'lock_connection' => 'default'],
-    ]],
-    'queue' => ['default' => 'redis', 'connections' => [
-        'redis' => ['driver' => 'redis', 'connection' => 'default', 'queue' => 'default', 'retry_after' => 90],
-    ]],
-]));
-foreach (['Redis', 'Cache', 'Bus', 'Queue'] as $component) {
-    $app->register("Illuminate\\$component\\{$component}ServiceProvider");
-}
-Facade::setFacadeApplication($app);
 
 Queue::push(new RecordJob('immediate'));
 Queue::push(new RecordJob('released'));

@@ -34,8 +34,8 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     /// </summary>
     public const int MaxBaseTimeoutMs = 750;
 
-    /// <summary>The highest <see cref="TimeoutMs"/>, which only a transaction with thousands of keys needs.</summary>
-    public const int MaxTimeoutMs = 3000;
+    /// <summary>The highest <see cref="TimeoutMs"/>, which only a slow transaction with thousands of keys needs.</summary>
+    public const int MaxTimeoutMs = 10_000;
 
     /// <summary>
     /// The maximum time that a request waits for a transaction lock, in milliseconds. The shard owner then refuses the request as

@@ -11,7 +11,7 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>The maximum number of written keys.</summary>
     public const int MaxKeys = 8192;
 
-    /// <summary>The maximum number of read keys, which include those that only a discarded evaluation has used.</summary>
+    /// <summary>The maximum number of read keys in a commit through the log.</summary>
     public const int MaxReads = 4 * MaxKeys;
 
     /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>

@@ -8,6 +8,12 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The error message for a key that has no bytes.</summary>
     public const string EmptyKeyError = "The key is empty. A key must have at least one byte.";
 
+    /// <summary>The first protocol version whose processes accept a commit above <see cref="MaxRecordBytes"/>.</summary>
+    public const byte LargeCommitsVersion = 10;
+
+    /// <summary>Returns the limits that apply to a process with the given protocol version.</summary>
+    public SizeLimits ForVersion(byte version) => version < LargeCommitsVersion ? this with { MaxCommitBytes = 0 } : this;
+
     /// <summary>Checks that a key is neither empty nor reserved, and that the key and the value are within the limits.</summary>
     /// <param name="key">The key of the request.</param>
     /// <param name="valueLength">The length of the value in bytes, or 0 if the request has no value.</param>
@@ -68,10 +74,25 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         : ReservedKeys.Error;
 
     /// <summary>
-    /// Gets the maximum encoded size of a transaction's writes, in bytes. The writes are stored in one record, and any record can
-    /// be as large as two values (current and previous).
+    /// Gets the maximum encoded size of a transaction's writes, in bytes. It is at least <see cref="MaxRecordBytes"/>.
     /// </summary>
-    internal long MaxCommitBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
+    internal long MaxCommitBytes
+    {
+        get => Math.Max(field, MaxRecordBytes);
+        init => field = value > MaxRecordBytes ? value : 0;
+    }
+
+    /// <summary>
+    /// Gets the maximum size of the data in any record other than a commit, in bytes. A record can hold two values (current and
+    /// previous).
+    /// </summary>
+    internal long MaxRecordBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
+
+    /// <summary>
+    /// Gets the maximum size of a commit that uses the commit log, in bytes. The limit is low, because a takeover rewrites the log
+    /// before it serves any key.
+    /// </summary>
+    internal long MaxLoggedBytes => Math.Min(MaxRecordBytes, 2 << 20);
 
     /// <summary>Gets the size above which a B+-tree node splits, in bytes.</summary>
     internal int PageBytes => Math.Clamp(MaxValueBytes / 4, 32, 3800);
@@ -85,7 +106,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>
     internal string? ValidateCommit(long bytes) =>
         bytes > MaxCommitBytes
-            ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {MaxCommitBytes} (twice firecloud.limits.value). Split it into smaller ones."
+            ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {MaxCommitBytes} (firecloud.limits.transaction). Write less in each transaction, or raise the limit on every node."
             : null;
 
     /// <summary>Checks the length of a value, in bytes.</summary>
@@ -94,8 +115,13 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
             ? $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node."
             : null;
 
+    private string? ValidatePageSize(int bytes) =>
+        bytes > MaxRecordBytes
+            ? $"The page has {bytes} bytes, but the limit is {MaxRecordBytes} (twice firecloud.limits.value). Use smaller elements."
+            : null;
+
     private string? ValidatePage(Key page, Operation operation) =>
         operation is { IsBlind: true } or { IsRestore: true } or { Kind: OperationKind.Get or OperationKind.Pull }
-            ? ValidateStored(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidateCommit(operation.Value?.Length ?? 0)
+            ? ValidateStored(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidatePageSize(operation.Value?.Length ?? 0)
             : ReservedKeys.Error;
 }

@@ -83,6 +83,8 @@ internal sealed class ExecCommand : StoreCommand
     public override void SetResponse(in OperationResult result)
     {
         base.SetResponse(result);
+        if (MayUseAnyKey)
+            _commands.OfType<ScriptInvocation>().First().ReportIfOverLimit(result);
         if (ChangesDatabase && result is { Kind: ResultKind.Unknown } or { Kind: ResultKind.Done, Outcome: Outcome.Applied })
             Call.Session.Database = _commands[^1].Call.Database;
     }

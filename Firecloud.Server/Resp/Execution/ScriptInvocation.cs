@@ -85,10 +85,12 @@ internal sealed class ScriptInvocation : StoreCommand
     /// <inheritdoc/>
     public override IEnumerable<PendingMessage> Messages => _lastRun.Messages;
 
+    private int TimeoutMs => Call.Server.Node.Settings.RequestTimeoutMs + Call.Server.Settings.Scripts.MaxTimeMs;
+
     /// <inheritdoc/>
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
-        DeadlineMs = Call.Server.Time.MonotonicMs() + Call.Server.Node.Settings.RequestTimeoutMs;
+        DeadlineMs = Call.Server.Time.MonotonicMs() + TimeoutMs;
         _denials?.DiscardDeferred();
         var run = new ScriptRun(this, workspace);
         try
@@ -135,6 +137,28 @@ internal sealed class ScriptInvocation : StoreCommand
         return refusal.Report(Call);
     }
 
+    /// <inheritdoc/>
+    public override void SetResponse(in OperationResult result)
+    {
+        base.SetResponse(result);
+        ReportIfOverLimit(result);
+    }
+
+    /// <summary>
+    /// Reports a script that has exceeded a limit to the operator, because libraries retry it and hide the error. The status omits
+    /// the error, which can contain a key.
+    /// </summary>
+    public void ReportIfOverLimit(in OperationResult result)
+    {
+        if (result is not { Kind: ResultKind.Refused, Reason: RefusalCode.BadRequest } || _hasReportedRefusal)
+            return;
+        const string Remedy = "If the script processes the backlog of a job queue, see Backlogs in docs/guides/lua.md.";
+        var server = Call.Server;
+        var advice = $"The script {Script.Hash} has exceeded a limit, which the node's log names (F312). {Remedy}";
+        server.Node.Counters.RefusedCommands.Add("EVAL", advice, server.Time.UnixMs());
+        server.Warnings.LogWarning(312, $"Stopped the script {Script.Hash} of {Flow.Principal}: {result.Message} {Remedy}");
+    }
+
     /// <summary>Writes the permission denials that the script's last run deferred to the audit log.</summary>
     public void AuditDeferredDenials() => _denials?.LogDeferred();
 
@@ -145,7 +169,7 @@ internal sealed class ScriptInvocation : StoreCommand
     public OperationResult CreateTimeout() =>
         OperationResult.Refused(
             RefusalCode.TimedOut,
-            $"The script did not complete within {Call.Server.Node.Settings.RequestTimeoutMs} ms, because "
+            $"The script did not complete within {TimeoutMs} ms, because "
                 + "other scripts of this user were running. Nothing was written, so it is safe to retry."
         );
 

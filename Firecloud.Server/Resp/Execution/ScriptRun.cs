@@ -21,6 +21,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
+    private readonly BoundedBuffer _response = new(invocation.Call.Server.Settings.Scripts);
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
     private int _database = invocation.Call.Database;
@@ -28,7 +29,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A suspended command to resume.
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
-    public byte[] Response { get; private set; } = [];
+    public byte[] Response => field ??= _response.ToArray();
 
     /// <summary>Gets the keys that the script's write commands have used, and the channels to which it has published.</summary>
     public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => DatabaseKeys.ToName(key.Bytes)), .. _channels];
@@ -116,7 +117,10 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private void CheckLimits(TimeSpan time, long interpreterBytes)
     {
-        if (!Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes) || invocation.Flow.IsClosed)
+        if (
+            !Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes + _response.Length)
+            || invocation.Flow.IsClosed
+        )
             throw new OperationCanceledException();
         if (_retainedBytes > Settings.MaxMemoryBytes)
             throw LuaInterpreter.CreateMemoryError(Settings);
@@ -150,8 +154,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         if (interpreter.HasLargeObjects && !Client.Server.Work.IsCurrentThread)
             return LuaStep.Paused;
         step = interpreter.Resume();
-        if (step == LuaStep.Done)
-            Response = interpreter.GetResponse();
+        if (step is LuaStep.Output or LuaStep.Done)
+            interpreter.WriteResponse(_response);
         return step;
     }
 
@@ -229,6 +233,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private sealed class BoundedBuffer(ScriptSettings settings) : IBufferWriter<byte>
     {
         private readonly ArrayBufferWriter<byte> _buffer = new();
+
+        public int Length => _buffer.WrittenCount;
 
         public void Advance(int count)
         {

@@ -107,7 +107,7 @@ internal abstract class ServerContext
 
     public abstract int ClientCount { get; }
 
-    protected ClientWarnings Warnings { get; }
+    public ClientWarnings Warnings { get; }
 
     /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
     public abstract CommandSpec? FindCommand(ReadOnlySpan<byte> name);

@@ -1,6 +1,7 @@
 // Lua reports errors with longjmp, which must never cross a managed frame. No managed code that Lua calls may therefore raise a
 // Lua error. The allocator and the hook are the only callbacks, and a script requests everything else by yielding. The memory
 // limit applies only while Lua code runs, so the calls that the host makes in between cannot fail.
+using System.Buffers;
 using System.Diagnostics;
 using System.Numerics;
 using System.Runtime.InteropServices;
@@ -30,7 +31,7 @@ internal enum LuaStep
     /// <summary>An allocation has failed.</summary>
     OutOfMemory = 4,
 
-    /// <summary>The script has returned its response.</summary>
+    /// <summary>The script has returned the last lines of its response.</summary>
     Done = 5,
 
     /// <summary>The script needs a Redis feature that Firecloud lacks. The script has yielded the error message.</summary>
@@ -41,6 +42,9 @@ internal enum LuaStep
 
     /// <summary>The script has called cmsgpack.unpack or one of its variants.</summary>
     Unpack = 8,
+
+    /// <summary>The script has yielded further lines of its response.</summary>
+    Output = 9,
 }
 
 /// <summary>A sandboxed Lua state, which runs one script at a time in short steps. It is not thread-safe.</summary>
@@ -67,6 +71,9 @@ internal sealed class LuaInterpreter : IDisposable
     // The main thread's stack holds the script thread, the function that runs a script, and the table of compiled scripts.
     private const int RunnerIndex = 2;
     private const int CompiledIndex = 3;
+
+    // A script yields the number of a step, followed by a list of strings.
+    private const int ListIndex = 2;
 
     // Installs a debug hook that aborts a script which cannot yield. Unlike the managed hook, it may safely raise a Lua error.
     private const string StopHookSource = "debug.sethook(..., function() error('The script was stopped.', 0) end, '', 1)";
@@ -205,7 +212,6 @@ internal sealed class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The total size of the arguments exceeds the memory limit.</exception>
     public byte[][] GetRequest()
     {
-        const int ListIndex = 2;
         var arguments = new byte[_thread.RawLen(ListIndex)][];
         var bytes = 0L;
         for (var i = 0; i < arguments.Length; i++)
@@ -242,8 +248,19 @@ internal sealed class LuaInterpreter : IDisposable
         _pushedValues = 2;
     }
 
-    /// <summary>Returns the response of a script that is done, encoded as RESP.</summary>
-    public byte[] GetResponse() => _thread.ToBuffer(-1, callMetamethod: false);
+    /// <summary>Completes a step of <see cref="LuaStep.Output"/> or <see cref="LuaStep.Done"/> by writing its lines.</summary>
+    public void WriteResponse(IBufferWriter<byte> output)
+    {
+        var count = _thread.RawLen(ListIndex);
+        for (var i = 1; i <= count; i++)
+        {
+            _thread.RawGetInteger(ListIndex, i);
+            output.Write(_thread.ToBuffer(-1, callMetamethod: false));
+            output.Write("\r\n"u8);
+            _thread.Pop(1);
+        }
+        _thread.SetTop(0);
+    }
 
     /// <summary>Ends the current run, whether or not it is done.</summary>
     /// <returns>False if the interpreter must be disposed instead of being used again.</returns>

@@ -29,6 +29,16 @@ public sealed class GroupQueueTests
         Assert.NotNull(Add("large", 100));
     }
 
+    [Fact]
+    public void Waiting_group_does_not_time_out_while_its_predecessor_makes_progress()
+    {
+        var first = Add("key", 1)!;
+        Assert.Null(Add("key", 1));
+        first.ProgressMs = 7000;
+
+        Assert.Equal(7000, Assert.Single(_queue.Remove(first)).ProgressMs);
+    }
+
     private CommandGroup? Add(string prefix, int keyCount)
     {
         var command = new GroupCommand();

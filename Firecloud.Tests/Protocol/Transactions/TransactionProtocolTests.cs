@@ -256,7 +256,7 @@ public sealed class TransactionProtocolTests
         }
         Assert.NotEqual(0, Counters.Sum(counters => counters.LockWaits));
 
-        _cluster.RunUntil(_cluster.NowMs + 2000);
+        _cluster.RunUntil(_cluster.NowMs + TransactionLock.MaxTimeoutMs - 1000);
         // Resolve the leftover locks with one get per key, because a single transaction could time out waiting for all of them.
         Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Operation.Get).Kind));
 

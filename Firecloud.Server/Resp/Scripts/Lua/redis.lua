@@ -2,12 +2,12 @@
 -- (see LuaInterpreter.cs). Responses are exchanged as RESP text, so that their conversion is subject to the script's limits.
 local lib = ...
 local globals, truncate = lib.globals, lib.truncate
-local byte, find, format, sub, concat = string.byte, string.find, string.format, string.sub, table.concat
+local byte, find, format, sub = string.byte, string.find, string.format, string.sub
 local yield, clock, type, rawget, tonumber = coroutine.yield, os.clock, type, rawget, tonumber
 
 -- These numbers are the members of LuaStep.
-local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY, UNSUPPORTED = 1, 2, 3, 4, 6
-local MAX_REPLY_DEPTH = 1000
+local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY, DONE, UNSUPPORTED, OUTPUT = 1, 2, 3, 4, 5, 6, 9
+local MAX_REPLY_DEPTH, MAX_BUFFERED_LINES = 1000, 1024
 
 -- Ends the script without any of its writes. The host never resumes it, so pcall has no effect.
 local function stop_script(reason) yield(UNSUPPORTED, { reason }) end
@@ -37,18 +37,35 @@ local function parse(text, position)
   return kind == "%" and { map = items } or kind == "~" and { set = items } or items, position
 end
 
-local function to_line(text) return lib.escape(text, "[\r\n]", { ["\r"] = " ", ["\n"] = " " }) .. "\r\n" end
-local function to_bulk(text) return "$" .. #text .. "\r\n" .. text .. "\r\n" end
+local function to_line(text) return lib.escape(text, "[\r\n]", { ["\r"] = " ", ["\n"] = " " }) end
+
+-- The host joins the lines of the response, so that the strings of a large result are not copied within the Lua state.
+local lines, line_count
+
+local function write(line)
+  if line_count == MAX_BUFFERED_LINES then
+    yield(OUTPUT, lines)
+    lines, line_count = {}, 0
+  end
+  line_count = line_count + 1
+  lines[line_count] = line
+end
+
+local function write_bulk(text, marker)
+  write((marker or "$") .. #text)
+  write(text)
+end
 
 local encode
 
 local function encode_entries(entries, marker, has_values, depth)
-  local parts = {}
+  local count = 0
+  for _ in next, entries do count = count + 1 end
+  write(client_protocol == 3 and marker .. count or "*" .. count * (has_values and 2 or 1))
   for key, value in next, entries do
-    parts[#parts + 1] = encode(key, depth) .. (has_values and encode(value, depth) or "")
+    encode(key, depth)
+    if has_values then encode(value, depth) end
   end
-  local header = client_protocol == 3 and marker .. #parts or "*" .. #parts * (has_values and 2 or 1)
-  return header .. "\r\n" .. concat(parts)
 end
 
 local function get_field(value, name, kind)
@@ -60,37 +77,40 @@ local function encode_table(value, depth)
   if depth > MAX_REPLY_DEPTH then
     stop_script(format("The result of the script has more than %d levels of tables. Return a flatter result.", MAX_REPLY_DEPTH))
   end
-  if get_field(value, "err", "string") then return "-" .. to_line(value.err) end
-  if get_field(value, "ok", "string") then return "+" .. to_line(value.ok) end
+  if get_field(value, "err", "string") then return write("-" .. to_line(value.err)) end
+  if get_field(value, "ok", "string") then return write("+" .. to_line(value.ok)) end
   if get_field(value, "double", "number") then
     local text = format("%.17g", value.double)
-    return client_protocol == 3 and "," .. text .. "\r\n" or to_bulk(text)
+    if client_protocol == 2 then return write_bulk(text) end
+    return write("," .. text)
   end
   if get_field(value, "big_number", "string") then
-    return client_protocol == 3 and "(" .. to_line(value.big_number) or to_bulk(sub(to_line(value.big_number), 1, -3))
+    if client_protocol == 2 then return write_bulk(to_line(value.big_number)) end
+    return write("(" .. to_line(value.big_number))
   end
   local verbatim = get_field(value, "verbatim_string", "table")
   if verbatim and get_field(verbatim, "format", "string") and get_field(verbatim, "string", "string") then
-    if client_protocol == 2 then return to_bulk(verbatim.string) end
-    return "=" .. sub(to_bulk(sub(verbatim.format .. "   ", 1, 3) .. ":" .. verbatim.string), 2)
+    if client_protocol == 2 then return write_bulk(verbatim.string) end
+    return write_bulk(sub(verbatim.format .. "   ", 1, 3) .. ":" .. verbatim.string, "=")
   end
   if get_field(value, "map", "table") then return encode_entries(value.map, "%", true, depth + 1) end
   if get_field(value, "set", "table") then return encode_entries(value.set, "~", false, depth + 1) end
-  local parts = {}
-  for i, item in globals.ipairs(value) do parts[i] = encode(item, depth + 1) end
-  return "*" .. #parts .. "\r\n" .. concat(parts)
+  local count = 0
+  while rawget(value, count + 1) ~= nil do count = count + 1 end
+  write("*" .. count)
+  for i = 1, count do encode(value[i], depth + 1) end
 end
 
--- Converts a Lua value to RESP.
+-- Writes a Lua value as RESP.
 function encode(value, depth)
   local kind = type(value)
-  if kind == "number" then return format(":%d\r\n", truncate(value)) end
-  if kind == "string" then return to_bulk(value) end
+  if kind == "number" then return write(format(":%d", truncate(value))) end
+  if kind == "string" then return write_bulk(value) end
   if kind == "table" then return encode_table(value, depth) end
   if kind == "boolean" and script_protocol == 3 then
-    return client_protocol == 3 and (value and "#t\r\n" or "#f\r\n") or value and ":1\r\n" or ":0\r\n"
+    return write(client_protocol == 3 and (value and "#t" or "#f") or value and ":1" or ":0")
   end
-  return value == true and ":1\r\n" or client_protocol == 3 and "_\r\n" or "$-1\r\n"
+  write(value == true and ":1" or client_protocol == 3 and "_" or "$-1")
 end
 
 local function send(request, ...)
@@ -237,7 +257,7 @@ local function describe(failure, hash)
   return { err = failed_line and format("%s script: %s, on @user_script:%d.", message, hash, failed_line) or message }
 end
 
--- Runs a compiled script and returns its response as RESP.
+-- Runs a compiled script and returns the last lines of its response.
 return function(script, hash, keys, arguments, protocol)
   if lib.is_seeded then math.randomseed(math.random(0), math.floor(clock() * 1e6)) end
   lib.reset() -- The previous script may have been stopped at any instruction.
@@ -247,5 +267,8 @@ return function(script, hash, keys, arguments, protocol)
   globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
   lib.reset() -- An idle interpreter must not retain the script's data.
   if not succeeded then result = describe(result, hash) end
-  return encode(result, 1)
+  lines, line_count = {}, 0
+  encode(result, 1)
+  result, lines = lines, nil
+  return DONE, result
 end

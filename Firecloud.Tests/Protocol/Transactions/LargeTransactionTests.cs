@@ -1,0 +1,145 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Transactions;
+
+/// <summary>Tests the requests of transactions that have many keys, write much data or take long.</summary>
+public sealed class LargeTransactionTests
+{
+    private const int TimeoutMs = 5000;
+    private const int ValueBytes = 1 << 20;
+
+    private readonly List<Phase> _phases = [];
+    private readonly TransactionContext _context;
+    private Func<Operation, Outcome> _getOutcome = _ => Outcome.Applied;
+    private long _nowMs;
+
+    public LargeTransactionTests()
+    {
+        var slotName = UInt128.Zero;
+        var limits = new SizeLimits(100, ValueBytes) { MaxCommitBytes = 16 << 20 };
+        _context = new TransactionContext(() => _nowMs, () => ++slotName, () => limits, () => Make.Map(4));
+    }
+
+    private IEnumerable<Operation> Operations => _phases.Select(phase => phase.Requests[0].Operation);
+
+    [Fact]
+    public void Large_commit_bypasses_the_log_and_is_removed_from_its_slot_after_the_finish_phase()
+    {
+        var transaction = Create(keyCount: 3);
+
+        Run(transaction, () => Write(transaction, ValueBytes));
+
+        Assert.Equal(OperationResult.Applied, transaction.Result);
+        Assert.DoesNotContain(Operations, operation => operation.Kind == OperationKind.Commit);
+        var (commit, finish, clear) = (Operations.ElementAt(^3), Operations.ElementAt(^2), Operations.Last());
+        Assert.Equal(3, CommitRecord.Decode(commit.Value)?.Writes.Count);
+        Assert.Equal(OperationKind.Finish, finish.Kind);
+        Assert.Equal((OperationKind.CompareVersionAndSet, CommitRecord.Empty), (clear.Kind, clear.Value));
+    }
+
+    [Fact]
+    public void Attempt_that_is_too_large_for_the_log_passes_its_added_keys_to_the_next_one()
+    {
+        var transaction = Create(keyCount: 2);
+        var added = new TransactionKey(new Key("added"), mayWrite: true);
+
+        var evaluations = Run(transaction, () =>
+        {
+            if (transaction.Keys.Contains(added))
+                Write(transaction, ValueBytes);
+            else
+                transaction.Acquire(added);
+        });
+
+        Assert.Equal((OperationResult.Applied, 3), (transaction.Result, evaluations));
+    }
+
+    [Fact]
+    public void Reads_and_checks_of_many_keys_are_divided_into_phases_that_a_gateway_accepts()
+    {
+        var transaction = Create(keyCount: 1);
+        var added = Enumerable.Range(0, 20_000).Select(i => new TransactionKey(new Key($"absent{i}"), mayWrite: false)).ToList();
+
+        Run(transaction, () => added.FindAll(key => !key.IsAcquired).ForEach(transaction.Acquire));
+
+        Assert.Equal(OperationResult.Applied, transaction.Result);
+        Assert.Equal(4096, _phases.Max(phase => phase.Requests.Count));
+        Assert.Equal(20_001, _phases.SelectMany(phase => phase.Requests).Count(r => r.Operation.Kind == OperationKind.Check));
+    }
+
+    [Fact]
+    public void Retry_of_a_slow_attempt_uses_a_new_slot_and_a_lock_timeout_that_covers_the_evaluation()
+    {
+        var transaction = Create(keyCount: 3);
+
+        Run(transaction, () =>
+        {
+            _nowMs += 1000;
+            Write(transaction, ValueBytes);
+        });
+
+        var locks = Operations.Select(operation => operation.Step?.Lock).OfType<TransactionLock>().ToList();
+        Assert.Equal([250, 2250], locks.Select(each => each.TimeoutMs));
+        Assert.NotEqual(locks[0].Id.Slot, locks[1].Id.Slot);
+    }
+
+    [Theory]
+    [InlineData(0, 3, false), InlineData(30_000, 9, true), InlineData(30_000, 99, false)]
+    public void Conflict_selects_the_longer_timeout(int contendedTimeoutMs, int conflicts, bool commits)
+    {
+        var transaction = Create(keyCount: 1, contendedTimeoutMs);
+        _getOutcome = operation =>
+        {
+            if (operation.Kind != OperationKind.Lock || conflicts-- <= 0)
+                return Outcome.Applied;
+            _nowMs += 2000;
+            return Outcome.Conflict;
+        };
+
+        Run(transaction, () => Write(transaction, 1));
+
+        Assert.Equal(commits ? ResultKind.Done : ResultKind.Refused, transaction.Result?.Kind);
+    }
+
+    private static void Write(Transaction transaction, int bytes) =>
+        transaction.Keys.ForEach(key => key.Run(Operation.Put(new byte[bytes]), ValueBytes));
+
+    private Transaction Create(int keyCount, int contendedTimeoutMs = 0)
+    {
+        var keys = Enumerable.Range(0, keyCount).Select(i => new TransactionKey(new Key($"{i}"), mayWrite: true));
+        return new Transaction(_context, [.. keys], TimeoutMs, priority: 1) { ContendedTimeoutMs = contendedTimeoutMs };
+    }
+
+    // Runs a transaction against an owner that has a commit log and no data. Returns the number of evaluations.
+    private int Run(Transaction transaction, Action evaluate)
+    {
+        var evaluations = 0;
+        foreach (var phase in transaction.Run())
+        {
+            if (phase == Phase.Evaluation)
+            {
+                evaluations++;
+                evaluate();
+                continue;
+            }
+            _phases.Add(phase);
+            phase.Results = [.. phase.Requests.Select(request => Execute(request.Operation))];
+        }
+        return evaluations;
+    }
+
+    private OperationResult Execute(Operation operation)
+    {
+        var version = new RecordVersion(new Ballot(1, 1, 0, 1), (ulong)_phases.Count);
+        return OperationResult.Applied with
+        {
+            Outcome = _getOutcome(operation),
+            Version = version,
+            Chosen = version,
+            IsSpeculative = operation.Step is { IsSpeculative: true },
+        };
+    }
+}
