@@ -155,6 +155,12 @@ internal static class RangePageServer
     {
         var (leaf, end) = LeafOrder.GetLeaves(interval, shards);
         var after = LeafOrder.GetPrecedingKey(interval);
+        if (LeafOrder.GetFirstKey(interval) is { } first)
+        {
+            after = first;
+            if (store.Get(first.Shard(shards), first) is { Record.Exists: true } stored)
+                yield return (first, stored);
+        }
         while (leaf < end)
         {
             var shard = LeafOrder.GetShard(leaf);

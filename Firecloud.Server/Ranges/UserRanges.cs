@@ -19,6 +19,12 @@ internal sealed class RangeRefusedException(in OperationResult result) : Excepti
     public OperationResult Result { get; } = result;
 }
 
+/// <summary>The result of a read in hash bucket order.</summary>
+/// <param name="Entries">The stored keys.</param>
+/// <param name="End">The first hash bucket that was not read completely.</param>
+/// <param name="Next">The first unread key of that bucket, or null if the read has ended before the bucket.</param>
+internal sealed record LeafPage(List<RangeEntry> Entries, long End, Key? Next = null);
+
 /// <summary>Reads, counts and deletes ranges of keys for one user. Keys that the user may not access are skipped.</summary>
 /// <param name="node">The local node.</param>
 /// <param name="user">The user, whose access level the caller has already checked.</param>
@@ -37,7 +43,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     // A read in hash bucket order may fetch this many extra pages, because a page ends early where another cell's shards begin.
     private const int ExtraLeafResponses = 6;
 
-    // Reading a few more keys than requested usually completes the last hash bucket, which saves a request.
+    // Reading a few more keys than requested usually completes the last hash bucket.
     private const int ExtraLeafKeys = 8;
 
     public Principal User => user;
@@ -102,7 +108,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     }
 
     /// <summary>
-    /// Reads whole hash buckets (see <see cref="LeafOrder"/>), so that resuming at the next one repeats no key.
+    /// Reads hash buckets (see <see cref="LeafOrder"/>). The read ends within a bucket only if that bucket exceeds the count.
     /// </summary>
     /// <remarks>
     /// The read can end early to bound its work, or before an unavailable cell. It never does so for a user with key prefixes,
@@ -110,38 +116,45 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// </remarks>
     /// <param name="first">The first hash bucket to read.</param>
     /// <param name="end">The exclusive upper bound of the buckets to read.</param>
-    /// <param name="count">The read ends with the bucket in which it reaches this number of keys.</param>
-    /// <returns>The stored keys, and the first bucket that was not read.</returns>
+    /// <param name="count">The number of keys to read, which may be exceeded by a few to complete a bucket.</param>
+    /// <param name="start">The key of the first bucket at which the read starts, or null to read the whole bucket.</param>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
-    public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
+    public async Task<LeafPage> ReadLeavesAsync(long first, long end, int count, Key? start = null)
     {
         var entries = new List<RangeEntry>();
         var shards = node.Configuration.Shards;
         first = SkipShards(first, end, areOmitted: true);
         if (first == end)
-            return (entries, end);
+            return EndBefore(end);
         end = OmittedShards.IsEmpty ? end : SkipShards(first, end, areOmitted: false);
         var responses = GetMaxResponses(count) + ExtraLeafResponses;
-        for (var remaining = LeafOrder.GetInterval(first, end); remaining is not null; responses--)
+        var maxEntries = count + ExtraLeafKeys;
+        var unread = start is { } key ? new KeyInterval(LeafOrder.GetPosition(key, shards), null) : KeyInterval.All;
+        for (var remaining = unread.Intersect(LeafOrder.GetInterval(first, end)); remaining is not null; responses--)
         {
             cancellationToken.ThrowIfCancellationRequested();
             var leaf = LeafOrder.GetLeaves(remaining, shards).First;
             var canEndEarly = user.Prefixes.Count == 0 && leaf > first;
             if (canEndEarly && responses <= 0)
                 return EndBefore(leaf);
-            var limit = entries.Count < count ? count - entries.Count + ExtraLeafKeys : int.MaxValue;
+            var limit = maxEntries - entries.Count;
             var request = new RangeRequest(remaining, limit, node.Settings.RequestTimeoutMs) { InLeafOrder = true };
             var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow, Scope);
             if (canEndEarly && page.Refusal is not null)
                 return EndBefore(leaf);
             entries.AddRange(ThrowIfRefused(page).Entries);
             if (entries.Count >= count)
-                end = LeafOrder.GetLeaf(entries[count - 1].Key, shards) + 1;
+                end = GetLeaf(entries[count - 1]) + 1;
+            var last = end - 1;
+            if (entries.Count >= maxEntries && GetLeaf(entries[^1]) == last)
+                return GetLeaf(entries[0]) < last ? EndBefore(last) : new LeafPage(entries[..count], last, entries[count].Key);
             remaining = page.Remaining?.Intersect(LeafOrder.GetInterval(first, end));
         }
         return EndBefore(end);
 
-        (List<RangeEntry>, long) EndBefore(long next) => (entries.FindAll(e => LeafOrder.GetLeaf(e.Key, shards) < next), next);
+        LeafPage EndBefore(long next) => new(entries.FindAll(entry => GetLeaf(entry) < next), next);
+
+        long GetLeaf(RangeEntry entry) => LeafOrder.GetLeaf(entry.Key, shards);
     }
 
     /// <summary>Counts the keys of a range up to a limit, and returns the part of the range that was not counted.</summary>

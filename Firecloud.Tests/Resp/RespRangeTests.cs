@@ -211,6 +211,53 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
         Assert.Equal(Numbered.Except([Numbered[5]]), repeated.Order(StringComparer.Ordinal));
     }
 
+    [Theory]
+    [InlineData(1, false)]
+    [InlineData(3, false)]
+    [InlineData(3, true)]
+    public async Task SCAN_honors_COUNT_and_returns_each_key_once_when_hash_buckets_are_large(int nodes, bool deletesKeys)
+    {
+        var expected = CreateKeysOfTwoBuckets($"{nodes}{deletesKeys}");
+        await using var client = await fixture.ResetAsync(expected);
+        var cursor = "0";
+        var found = new List<string>();
+        for (var calls = 0; calls == 0 || cursor != "0"; calls++)
+        {
+            await using var other = await fixture.ConnectAsync(node: calls % nodes);
+            (cursor, var keys) = ParsePage(await RunAsync(other, $"SCAN {cursor} COUNT 10"));
+            Assert.InRange(long.Parse(cursor!, CultureInfo.InvariantCulture), 0, (1L << 53) - 1);
+            Assert.InRange(keys.Length, 0, 18);
+            found.AddRange(keys);
+            if (deletesKeys && keys.Length > 0)
+                await other.ExecuteAsync(["DEL", .. keys]);
+        }
+        Assert.Equal(expected.Order(StringComparer.Ordinal), found.Order(StringComparer.Ordinal));
+    }
+
+    [Fact]
+    public async Task SCAN_repeats_only_one_hash_bucket_when_the_key_at_its_cursor_was_deleted()
+    {
+        var keys = CreateKeysOfTwoBuckets("deleted");
+        var second = keys.Where(key => new Key(key).Leaf == 1).Order(StringComparer.Ordinal).ToArray();
+        await using var client = await fixture.ResetAsync(keys);
+        var cursor = "0";
+        for (string[] page = []; !page.Contains(second[0]); )
+            (cursor, page) = ParsePage(await RunAsync(client, $"SCAN {cursor} COUNT 10"));
+        await client.ExecuteAsync("DEL", second[10]);
+        Assert.Equal(second[11..], await ScanToEndAsync(client, cursor, ""));
+
+        await using var other = await fixture.ConnectAsync(node: 1);
+        Assert.Equal(second.Except([second[10]]), await ScanToEndAsync(other, cursor, ""));
+    }
+
+    [Fact]
+    public async Task RANDOMKEY_returns_various_keys_of_a_large_hash_bucket()
+    {
+        await using var client = await fixture.ResetAsync(CreateKeysOfTwoBuckets("random"));
+        var keys = await client.PipelineAsync([.. Enumerable.Repeat<string[]>(["RANDOMKEY"], 30)]);
+        Assert.InRange(keys.Distinct().Count(), 5, 30);
+    }
+
     [Fact]
     public async Task SCAN_ignores_a_cached_cursor_key_outside_the_rights_of_the_user_or_the_prefix()
     {
@@ -242,6 +289,9 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
         await RunAsync(client, "HSET kh f 1");
         Assert.Equal(expected, string.Join(' ', await ScanToEndAsync(client, "0", options)));
     }
+
+    private static string[] CreateKeysOfTwoBuckets(string tag) =>
+        [.. Enumerable.Range(0, int.MaxValue).Select(i => $"{{{tag}}}{i}").Where(key => new Key(key).Leaf < 2).Take(120)];
 
     private static async Task<List<string>> ScanToEndAsync(RespTestClient client, string? cursor, string options)
     {

@@ -33,12 +33,13 @@ internal static class LeafOrder
         return (ReadLeaf(interval.Start), Math.Min(end, CountLeaves(shards)));
     }
 
-    /// <summary>Returns the key after which to start reading the interval's first leaf, or null to read the whole leaf.</summary>
-    /// <remarks>
-    /// The result is exact when a scan resumes, because the interval then starts at the last returned key plus a zero byte.
-    /// </remarks>
+    /// <summary>Returns the key that an interval follows, or null. Such an interval starts at the key plus a zero byte.</summary>
     public static Key? GetPrecedingKey(KeyInterval interval) =>
-        interval.Start.Length > LeafBytes + 1 ? new Key(interval.Start[LeafBytes..^1]) : null;
+        interval.Start is { Length: > LeafBytes + 1 } and [.., 0] ? new Key(interval.Start[LeafBytes..^1]) : null;
+
+    /// <summary>Returns the key at which an interval starts, or null if it starts with a whole leaf or follows a key.</summary>
+    public static Key? GetFirstKey(KeyInterval interval) =>
+        interval.Start is { Length: > LeafBytes } and [.., not 0] ? new Key(interval.Start[LeafBytes..]) : null;
 
     private static byte[] CreatePosition(long leaf, ReadOnlySpan<byte> key)
     {

@@ -33,10 +33,8 @@ internal static class ScanCommands
                 + "text, or if the user has key prefixes, the command reads only the keys with those prefixes.",
             Atomicity =
                 "Not a snapshot. A key that exists throughout the iteration is returned, and a key that never exists during the iteration is not returned. "
-                + "Cursors never expire and work on any node. An iteration over a prefix or in databases 1 to 15 can repeat keys, as "
-                + "[SCAN cursors](redis-protocol.md#scan-cursors) explains. Any other iteration returns each key once.",
-            Differences =
-                "COUNT is capped at 10000. In an iteration without a prefix, keys with the same hash are returned in the same batch.",
+                + "Cursors never expire and work on any node. An iteration can repeat keys, as [SCAN cursors](redis-protocol.md#scan-cursors) explains.",
+            Differences = "COUNT is capped at 10000.",
             Run = call => call.RunOnRangesAsync(ScanAsync),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
@@ -45,7 +43,8 @@ internal static class ScanCommands
             Summary = "Returns a random key, or null if there are no keys.",
             Atomicity = RangeCommands.ListingAtomicity,
             Differences =
-                "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
+                "The choice is not uniform. A key that follows a large gap in hash order is returned more often, and only about the first 256 keys "
+                + "of a hash bucket are chosen. For a user with key "
                 + "prefixes and in databases 1 to 15, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
             Run = call => call.RunOnRangesAsync(RandomKeyAsync),
         },
@@ -110,50 +109,57 @@ internal static class ScanCommands
         var interval = RangeCommands.GetInterval(call, prefix);
         if (cursor == 0 && (prefix.Length > 0 || ranges.HasPrefixes))
             return await ReadInKeyOrderAsync(call, ranges, interval, options);
-        if (ScanAnchors.IsAnchorCursor(cursor))
+        if (!ScanAnchors.IsAnchorCursor(cursor))
+            return await ReadInLeafOrderAsync(call, ranges, cursor, start: null, options);
+        var anchors = call.Server.ScanAnchors;
+        var anchor = await anchors.FindAsync(cursor, IsCandidate, ranges);
+        if (ScanAnchors.IsInLeafOrder(cursor))
         {
-            var anchor = await call.Server.ScanAnchors.FindAsync(cursor, IsCandidate, ranges);
-            if (anchor is { } start)
-                return await ReadInKeyOrderAsync(
-                    call,
-                    ranges,
-                    interval with
-                    {
-                        Start = DatabaseKeys.ToName(start.Bytes),
-                    },
-                    options
-                );
-            // The cursor's key is no longer known, so restart in hash order. This may repeat keys but skips none, and hash order
-            // cursors always stay valid.
-            cursor = 0;
+            // If the anchor is no longer known, only its hash bucket is read again.
+            options = options with { Count = Math.Max(options.Count, anchor?.Keys ?? 0) };
+            return await ReadInLeafOrderAsync(call, ranges, anchors.GetLeaf(cursor), anchor?.First, options);
         }
-        return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
+        if (anchor is { Keys: 1 })
+            return await ReadInKeyOrderAsync(
+                call,
+                ranges,
+                interval with
+                {
+                    Start = DatabaseKeys.ToName(anchor.First.Bytes),
+                },
+                options
+            );
+        // The cursor's key is no longer known, so restart in hash order. This may repeat keys but skips none, and hash order
+        // cursors always stay valid.
+        return await ReadInLeafOrderAsync(call, ranges, leaf: 0, start: null, options);
 
         bool IsCandidate(Key key)
         {
             var name = DatabaseKeys.ToName(key.Bytes);
-            return DatabaseKeys.GetNumber(key.Span) == call.Database && interval.Contains(name) && user.CanSeeKey(name);
+            var isScanned = ScanAnchors.IsInLeafOrder(cursor) || interval.Contains(name);
+            return DatabaseKeys.GetNumber(key.Span) == call.Database && isScanned && user.CanSeeKey(name);
         }
     }
 
-    // The cursor is the number of the next hash bucket (Merkle tree leaf), so the scan is stateless and can continue on any node.
+    // The cursor is the number of the next hash bucket (Merkle tree leaf), or an anchor if the page ends within a bucket.
     private static async Task<KeyPage> ReadInLeafOrderAsync(
-        FirecloudNode node,
+        CommandCall call,
         UserRanges ranges,
-        long cursor,
+        long leaf,
+        Key? start,
         ScanOptions options
     )
     {
-        var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
-        if (cursor >= leaves)
+        var leaves = LeafOrder.CountLeaves(call.Server.Node.Configuration.Shards);
+        if (leaf >= leaves)
             return new KeyPage([], 0);
         // A user who is restricted to key prefixes scans a fixed number of hash buckets at most. This bounds the work without
         // revealing how many other keys exist.
-        var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, cursor + (leaves / WindowsPerScan));
-        var (entries, next) = await ranges.ReadLeavesAsync(cursor, end, options.Count);
+        var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, leaf + (leaves / WindowsPerScan));
+        var page = await ranges.ReadLeavesAsync(leaf, end, options.Count, start);
         return new KeyPage(
-            [.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => DatabaseKeys.ToName(e.Key))],
-            next % leaves
+            [.. page.Entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => DatabaseKeys.ToName(e.Key))],
+            page.Next is { } next ? call.Server.ScanAnchors.Add(next, inLeafOrder: true) : page.End % leaves
         );
     }
 
@@ -168,7 +174,10 @@ internal static class ScanCommands
     {
         var entries = await ranges.ReadKeysAsync(interval, options.Count + 1);
         var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind));
-        var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(ranges.ToKey(entries[^1].Key.Bytes)) : 0;
+        var cursor =
+            entries.Count > options.Count
+                ? call.Server.ScanAnchors.Add(ranges.ToKey(entries[^1].Key.Bytes), inLeafOrder: false)
+                : 0;
         return new KeyPage([.. matches.Select(e => e.Key)], cursor);
     }
 
@@ -181,7 +190,7 @@ internal static class ScanCommands
         return writer => writer.Bulk(key);
     }
 
-    // Returns the keys of the first nonempty hash bucket at or after a random position.
+    // Returns the first keys of the first nonempty hash bucket at or after a random position.
     private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
     {
         var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
@@ -190,9 +199,12 @@ internal static class ScanCommands
         {
             for (var leaf = first; leaf < end; )
             {
-                (var entries, leaf) = await ranges.ReadLeavesAsync(leaf, end, count: 1);
-                if (entries.Count > 0)
-                    return [.. entries.Select(e => e.Key)];
+                var page = await ranges.ReadLeavesAsync(leaf, end, count: 1);
+                leaf = page.End;
+                if (page.Next is not null)
+                    page = await ranges.ReadLeavesAsync(leaf, leaf + 1, RandomKeyCandidates);
+                if (page.Entries.Count > 0)
+                    return [.. page.Entries.Select(e => e.Key)];
             }
         }
         return [];
