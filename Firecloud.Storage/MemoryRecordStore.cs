@@ -138,29 +138,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         _purgeWatermarks[shard] = RecordVersion.Max(_purgeWatermarks[shard], version);
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
-    {
-        if (maxCount == 0)
-            return [];
-        // A bounded max-heap keeps the smallest keys. Only the keys that are returned are copied, because a leaf may hold a
-        // million keys.
-        var smallest = new PriorityQueue<long, long>(
-            Comparer<long>.Create((left, right) => _heap.KeyAt(right).SequenceCompareTo(_heap.KeyAt(left)))
-        );
-        foreach (var address in At(shard, leaf)?.Addresses ?? [])
-        {
-            if (after is { } last && _heap.KeyAt(address).SequenceCompareTo(last.Span) <= 0)
-                continue;
-            if (smallest.Count < maxCount)
-                smallest.Enqueue(address, address);
-            else
-                smallest.EnqueueDequeue(address, address);
-        }
-        var keys = new Key[smallest.Count];
-        for (var i = keys.Length - 1; i >= 0; i--)
-            keys[i] = ReadKey(smallest.Dequeue());
-        return keys;
-    }
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
+        At(shard, leaf)?.GetKeys(after, maxCount) ?? [];
 
     /// <inheritdoc/>
     public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
@@ -174,7 +153,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public long GetCount(int shard) => Enumerable.Range(0, MerkleTree.LeafCount).Sum(leaf => At(shard, leaf)?.Count ?? 0L);
+    public int GetCount(int shard, int leaf) => At(shard, leaf)?.Count ?? 0;
 
     /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
@@ -251,12 +230,14 @@ internal sealed class MemoryRecordStore : IOpenStore
         Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));
+        var sortedBytes = leaf.SortedBytes;
         if (after.Record.Exists && slot < 0)
             Add(leaf, key, after);
         else if (after.Record.Exists)
             leaf[slot] = _heap.Put(key, after, leaf[slot]);
         else if (slot >= 0)
             Remove(leaf, slot, key);
+        _indexBytes += leaf.SortedBytes - sortedBytes;
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         Tombstones.OnReplaced(shard, before, metadata);
         if (metadata.IsTombstone && !before.IsTombstone)
@@ -301,8 +282,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     private void Remove(LeafIndex leaf, int slot, Key key)
     {
         _index.Remove(key.Span);
-        _heap.Remove(leaf[slot]);
+        var address = leaf[slot];
         leaf.RemoveAt(slot);
+        _heap.Remove(address);
     }
 
     // Compacts at most one heap segment per call, so that no write is delayed for long.

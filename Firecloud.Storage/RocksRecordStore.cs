@@ -246,9 +246,7 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
-        EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)] == 0
-            ? []
-            : _directory.Keys.GetKeys(shard, leaf, after, maxCount, Syncing, _pending);
+        GetCount(shard, leaf) == 0 ? [] : _directory.Keys.GetKeys(shard, leaf, after, maxCount, Syncing, _pending);
 
     /// <inheritdoc/>
     /// <remarks>The records are not added to the cache, so that a long scan does not evict frequently used records.</remarks>
@@ -264,13 +262,7 @@ internal sealed class RocksRecordStore : IOpenStore
     public IStoreSnapshot CreateSnapshot() => EnsureUsable(_directory).Keys.CreateSnapshot(_syncing, _pending);
 
     /// <inheritdoc/>
-    public long GetCount(int shard)
-    {
-        var count = 0L;
-        foreach (var keys in EnsureUsable(_keyCountByLeaf).AsSpan(GetLeafIndex(shard, 0), MerkleTree.LeafCount))
-            count += keys;
-        return count;
-    }
+    public int GetCount(int shard, int leaf) => EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)];
 
     /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Messages;
 
 /// <summary>Starts an anti-entropy comparison by sending the Merkle root hashes of all shards to another replica.</summary>
 /// <param name="From">The member index of the requesting replica.</param>
-/// <param name="Nonce">The ID of this comparison, which the responses echo.</param>
+/// <param name="Nonce">The ID of the request, which the response echoes.</param>
 /// <param name="Hashes">The Merkle root hashes, indexed by shard.</param>
 internal sealed record TreeRequest(int From, ulong Nonce, IReadOnlyList<ulong> Hashes);
 
@@ -26,7 +26,7 @@ internal sealed record TreeResponse(int From, ulong Nonce, int DifferingShardCou
 
 /// <summary>Requests the keys and versions that a replica stores in the given Merkle tree leaves.</summary>
 /// <param name="From">The member index of the requesting replica.</param>
-/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Nonce">The ID of the request.</param>
 /// <param name="Leaves">The requested leaves, as pairs of shard index and leaf index.</param>
 internal sealed record VersionsRequest(int From, ulong Nonce, IReadOnlyList<(int Shard, int Leaf)> Leaves);
 
@@ -38,8 +38,8 @@ internal sealed record VersionsRequest(int From, ulong Nonce, IReadOnlyList<(int
 internal sealed record KeyVersion(Key Key, RecordVersion Version, ulong Digest, bool IsTombstone = false);
 
 /// <summary>
-/// Contains the keys and versions in the requested Merkle tree leaves, up to the message size limit. A leaf that is too large for
-/// one message is returned in parts.
+/// Contains the keys and versions in the requested Merkle tree leaves, up to a limit on size and time. The response to the next
+/// request for an unfinished leaf continues that leaf.
 /// </summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
@@ -48,11 +48,11 @@ internal sealed record VersionsResponse(int From, ulong Nonce, IReadOnlyList<Key
 
 /// <summary>Requests the records of the given keys from another replica.</summary>
 /// <param name="From">The member index of the requesting replica.</param>
-/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Nonce">The ID of the request.</param>
 /// <param name="Keys">The keys whose records are requested.</param>
 internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> Keys);
 
-/// <summary>Contains as many of the requested records as fit into one message.</summary>
+/// <summary>Contains the first of the requested records that exist, up to a limit on size and number.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="Records">

@@ -3,8 +3,8 @@
 // runs its own comparisons.
 //
 // The replica compares with one member at a time in round-robin order. It repeats the comparison soon if records were copied, and
-// otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.
-// Messages may be delayed, duplicated or lost.
+// otherwise pauses. Leaves grow with the store, so both replicas read them in steps of bulk work, and one request is in flight at
+// a time. Messages may be delayed, duplicated or lost.
 //
 // A comparison also yields a sample from which the replica estimates how many records it lacks. If there are many, it runs a
 // repair pass, which streams all records in key order. That is about 30 times cheaper per record than reading by Merkle tree
@@ -45,16 +45,15 @@ internal sealed class AntiEntropy(
     // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
     private const int MaxShards = 16;
     private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
-
-    // The maximum number of bytes that one response carries for one Merkle tree leaf. It holds about 10,000 keys and is well
-    // below the maximum frame size.
-    private const int MaxLeafBytes = 1 << 20;
-    private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
 
+    // The history of the leaf hashes starts this long before a comparison, because the other member may lag behind.
+    private const long HistoryLeadMs = 200;
+
     // The pause after a comparison is multiplied by the number of compared versions divided by this value. This keeps the load
-    // constant when Merkle tree leaves are large, as happens if many keys share a hash tag.
+    // constant when Merkle tree leaves are large.
     private const int VersionsPerPause = 1000;
+    private const int MaxPauseFactor = 16;
 
     // A repair pass is cheaper than comparisons if one in this many records is missing, or if MaxRecordsForComparisons records
     // are missing. Both costs grow with the size of the store, because the number of leaves is fixed.
@@ -65,9 +64,7 @@ internal sealed class AntiEntropy(
     private const int PassBackoffFactor = 4;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
-
-    // For each Merkle tree leaf that is sent in several parts, the last key sent so far.
-    private readonly Dictionary<(int Member, int Shard, int Leaf), Key> _leafResumeKeys = [];
+    private readonly LeafHistory _history = new(store, configuration.Shards);
     private readonly int[] _differingShards = new int[configuration.Members.Count];
     private readonly long[] _missingRecords = new long[configuration.Members.Count];
     private MemberSet _reachable;
@@ -76,25 +73,25 @@ internal sealed class AntiEntropy(
     private int _previousPeer;
     private long _nowMs;
     private long _nextComparisonMs;
-    private long _comparisonStartedMs;
-    private (int Shard, int Leaf)[] _requestedLeaves = [];
-    private double _differingLeaves; // The estimated number of leaves that differ in the current comparison.
-    private (VersionsResponse Sample, long DueMs)? _recheck;
+    private LeafSample? _sample;
+    private bool _hasFetched;
+    private long _responseDueMs = long.MaxValue;
+    private long _recheckDueMs = long.MaxValue;
     private (long StartedMs, long CopiedRecords) _passStart;
     private long _nextPassMs;
-    private int _pauseFactor = 1;
 
     /// <summary>Gets the size and timing limits for streaming records during a repair pass.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
 
     /// <summary>
-    /// Gets the running repair pass, or null. The caller must send its requests, deliver the responses to it, and notify it of
-    /// purged keys.
+    /// Gets the running repair pass, or null. The caller must send its requests and deliver the responses to it.
     /// </summary>
     public RepairPass? Pass { get; private set; }
 
     /// <inheritdoc/>
-    public bool HasWork => Pass is { HasWork: true } && TooOldKeys.Count < StreamLimits.PageRecords;
+    public bool HasWork => _sample is { HasUncompared: true } || CanContinuePass;
+
+    private bool CanContinuePass => Pass is { HasWork: true } && TooOldKeys.Count < StreamLimits.PageRecords;
 
     private long MinRecordsForPass =>
         Math.Max(limits.MinRecordsForPass, Math.Min(store.Count / RecordsPerMissingRecord, MaxRecordsForComparisons));
@@ -162,20 +159,44 @@ internal sealed class AntiEntropy(
     {
         _nowMs = nowMs;
         Pass?.Stream.OnTick(nowMs, _reachable.With(self));
-        if (_recheck is var (sample, dueMs) && nowMs >= dueMs)
+        if (nowMs >= _recheckDueMs)
         {
-            _recheck = null;
-            _comparisonStartedMs = nowMs;
-            Compare(sample, isRecheck: true);
+            _recheckDueMs = long.MaxValue;
+            _sample!.StartRecheck();
+            Compare(_sample);
         }
-        if (_currentPeer >= 0 && nowMs - _comparisonStartedMs > TimeoutMs)
+        if (nowMs > _responseDueMs)
             FinishComparison(limits.PauseMs);
-        if (_currentPeer < 0 && nowMs >= _nextComparisonMs)
+        if (_currentPeer >= 0)
+            return;
+        if (_reachable.IsEmpty)
+            _history.Stop();
+        else if (nowMs >= _nextComparisonMs - HistoryLeadMs)
+            _history.Start();
+        if (nowMs >= _nextComparisonMs)
             StartComparison(SelectNextPeer());
     }
 
-    /// <summary>Stores the next records of the repair pass.</summary>
+    /// <summary>Handles a record that the replica has accepted or copied.</summary>
+    public void OnStored(Key key) => _history.OnChanged(key);
+
+    /// <summary>Handles the purge of a tombstone.</summary>
+    public void OnPurged(Key key)
+    {
+        _history.OnChanged(key);
+        Pass?.OnPurged(key);
+    }
+
+    /// <summary>Compares the next received versions, or stores the next records of the repair pass.</summary>
     public void Step()
+    {
+        if (_sample is { HasUncompared: true })
+            Compare(_sample);
+        else
+            ContinuePass();
+    }
+
+    private void ContinuePass()
     {
         foreach (var ((key, record, isDecided), stored) in Pass!.Next())
         {
@@ -194,6 +215,7 @@ internal sealed class AntiEntropy(
             _nextPassMs = _nowMs + PassBackoffFactor * (_nowMs - _passStart.StartedMs);
         Array.Clear(_missingRecords);
         Pass = null;
+        FinishComparison(limits.PauseMs); // The pass has made the sample obsolete.
         _nextComparisonMs = 0;
     }
 
@@ -215,44 +237,11 @@ internal sealed class AntiEntropy(
         return new TreeResponse(self, request.Nonce, differing.Count, shards);
     }
 
-    public VersionsResponse OnRequest(VersionsRequest request)
-    {
-        var versions = new List<KeyVersion>();
-        var bytes = 0;
-        foreach (var (shard, leaf) in request.Leaves)
-        {
-            bytes += AppendLeafVersions(request.From, shard, leaf, versions);
-            if (bytes >= limits.MessageSize)
-                break;
-        }
-        return new VersionsResponse(self, request.Nonce, versions);
-    }
-
-    // Appends the key versions of one Merkle tree leaf and returns their size in bytes. A large leaf is sent in parts, one per
-    // request, because a client can craft many keys that hash to the same leaf.
-    private int AppendLeafVersions(int requester, int shard, int leaf, List<KeyVersion> versions)
-    {
-        _leafResumeKeys.Remove((requester, shard, leaf), out var last);
-        var keys = store.GetKeys(shard, leaf, last.Length > 0 ? last : null, MaxLeafBytes / BytesPerVersion);
-        var bytes = 0;
-        foreach (var key in keys)
-        {
-            var local = store.GetMetadata(shard, key);
-            versions.Add(new KeyVersion(key, local.Version, local.Digest, local.IsTombstone));
-            bytes += key.Length + BytesPerVersion;
-            if (bytes < MaxLeafBytes)
-                continue;
-            _leafResumeKeys[(requester, shard, leaf)] = key;
-            break;
-        }
-        return bytes;
-    }
-
     public RecordsResponse OnRequest(RecordsRequest request)
     {
         var records = new List<KeyedRecord>();
         var bytes = 0;
-        foreach (var key in request.Keys)
+        foreach (var key in request.Keys.Take(ReadBudget.MaxReads))
         {
             var stored = store.Get(key.Shard(configuration.Shards), key);
             if (!stored.Record.Exists)
@@ -269,8 +258,9 @@ internal sealed class AntiEntropy(
 
     public void OnResponse(TreeResponse response)
     {
-        if (!IsCurrent(response.From, response.Nonce))
+        if (!TryAccept(response.From, response.Nonce))
             return;
+        _history.Stop();
         _differingShards[response.From] = response.DifferingShardCount;
         var leaves = FindDifferingLeaves(response);
         // Shuffle the leaves, because the next response may cover only the first ones, and those must be an unbiased sample.
@@ -281,24 +271,35 @@ internal sealed class AntiEntropy(
             FinishComparison(limits.PauseMs);
             return;
         }
-        _requestedLeaves = leaves;
-        _differingLeaves = (double)leaves.Length * response.DifferingShardCount / response.Shards.Count;
-        Outbox.Add((_currentPeer, new VersionsRequest(self, _nonce, leaves)));
+        var differingLeaves = (double)leaves.Length * response.DifferingShardCount / response.Shards.Count;
+        _sample = new LeafSample(leaves, differingLeaves, store, configuration.Shards);
+        Send(new VersionsRequest(self, _nonce, leaves));
     }
 
     public void OnResponse(VersionsResponse response)
     {
-        if (IsCurrent(response.From, response.Nonce))
-            Compare(response, isRecheck: false);
+        if (_sample is null || !TryAccept(response.From, response.Nonce))
+            return;
+        _sample.Add(response.Versions);
+        if (!_sample.HasUncompared)
+            OnCompared(_sample);
     }
 
     public void OnResponse(RecordsResponse response)
     {
-        if (!IsCurrent(response.From, response.Nonce))
+        if (_sample is null || !TryAccept(response.From, response.Nonce))
             return;
         foreach (var entry in response.Records)
             StoreUnaccepted(entry.Key, entry.Stored.Record);
-        FinishComparison(response.Records.Count > 0 ? limits.BusyPauseMs : limits.PauseMs);
+        _hasFetched |= response.Records.Count > 0;
+        // The response omits the keys that no longer exist, and those that follow its size limit.
+        var toFetch = _sample.ToFetch;
+        var lastIndex = response.Records is [.., var last] ? toFetch.FindIndex(version => version.Key == last.Key) : -1;
+        toFetch.RemoveRange(0, lastIndex >= 0 ? lastIndex + 1 : Math.Min(toFetch.Count, ReadBudget.MaxReads));
+        if (toFetch.Count > 0)
+            RequestRecords(toFetch);
+        else
+            FinishComparison(_hasFetched ? limits.BusyPauseMs : limits.PauseMs);
     }
 
     /// <summary>
@@ -329,38 +330,47 @@ internal sealed class AntiEntropy(
         return hash;
     }
 
-    private void Compare(VersionsResponse sample, bool isRecheck)
+    private void Compare(LeafSample sample)
     {
-        _pauseFactor = Math.Max(1, sample.Versions.Count / VersionsPerPause);
-        var keysToFetch = new List<Key>();
-        var tooOld = new List<Key>();
-        foreach (var remote in sample.Versions)
+        var budget = new ReadBudget();
+        while (sample.HasUncompared && !budget.IsSpent)
         {
-            var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
-            var hasDiverged = local.Version == remote.Version && local.Digest != remote.Digest;
+            var (remote, local) = sample.ReadNext();
+            budget.CountRead(local.ValueBytes);
             if (local.Version < remote.Version)
             {
                 if (CanStoreUnaccepted(local, remote.Version, remote.Key))
-                    keysToFetch.Add(remote.Key);
+                    sample.ToFetch.Add(remote);
                 else if (!remote.IsTombstone) // The other replica reports its own tombstones for purging.
-                    tooOld.Add(remote.Key);
+                    sample.TooOld.Add(remote);
             }
-            else if (hasDiverged && !isRecheck)
+            else if (local.Version == remote.Version && local.Digest != remote.Digest)
             {
                 DivergenceCount++;
                 LastDivergentKey = remote.Key;
             }
         }
-        var missing = (long)((keysToFetch.Count + tooOld.Count) * _differingLeaves / CountSampledLeaves(sample));
-        _missingRecords[sample.From] = missing;
+        if (!sample.HasUncompared)
+            OnCompared(sample);
+    }
+
+    private void OnCompared(LeafSample sample)
+    {
+        var missing = sample.EstimatedMissing;
+        if (sample.NeedsMore)
+        {
+            _missingRecords[_currentPeer] = Math.Max(_missingRecords[_currentPeer], missing);
+            Send(new VersionsRequest(self, _nonce, [sample.LastLeaf]));
+            return;
+        }
+        _missingRecords[_currentPeer] = missing;
         var shouldStartPass = Pass is null && missing >= MinRecordsForPass && _nowMs >= _nextPassMs && HasQuorum;
         if (shouldStartPass)
         {
             // Check again after a delay before starting a repair pass, because the missing records may still be in flight.
-            if (!isRecheck)
+            if (!sample.IsRecheck)
             {
-                _recheck = (sample, _nowMs + limits.PassDelayMs);
-                _comparisonStartedMs = _nowMs;
+                _recheckDueMs = _nowMs + limits.PassDelayMs;
                 return;
             }
             StartPass();
@@ -371,24 +381,22 @@ internal sealed class AntiEntropy(
             return;
         }
         if (TooOldKeys.Count == 0) // A non-empty queue may already contain these keys.
-            tooOld.ForEach(key => TooOldKeys.Enqueue((key, 0)));
-        if (keysToFetch.Count > 0)
+            sample.TooOld.ForEach(version => TooOldKeys.Enqueue((version.Key, 0)));
+        if (sample.ToFetch.Count > 0)
         {
-            Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
+            RequestRecords(sample.ToFetch);
             return;
         }
-        var hasMoreToReport = tooOld.Count > 0 && missing > tooOld.Count;
+        var hasMoreToReport = sample.TooOld.Count > 0 && missing > sample.TooOld.Count;
         FinishComparison(hasMoreToReport && HasQuorum ? limits.BusyPauseMs : limits.PauseMs);
     }
 
-    private int CountSampledLeaves(VersionsResponse sample)
+    private void RequestRecords(List<KeyVersion> versions)
     {
-        if (
-            sample.Versions is not [.., var last]
-            || sample.Versions.Sum(v => v.Key.Length + BytesPerVersion) < limits.MessageSize
-        )
-            return Math.Max(1, _requestedLeaves.Length);
-        return Math.Max(1, 1 + Array.IndexOf(_requestedLeaves, (last.Key.Shard(configuration.Shards), last.Key.Leaf)));
+        var keys = new Key[Math.Min(versions.Count, ReadBudget.MaxReads)];
+        for (var i = 0; i < keys.Length; i++)
+            keys[i] = versions[i].Key;
+        Send(new RecordsRequest(self, _nonce, keys));
     }
 
     private void StartPass()
@@ -434,12 +442,17 @@ internal sealed class AntiEntropy(
             return;
         _previousPeer = member;
         _currentPeer = member;
-        _comparisonStartedMs = _nowMs;
         _nonce = (ulong)random.NextInt64();
         var hashes = new ulong[configuration.Shards];
         for (var shard = 0; shard < hashes.Length; shard++)
             hashes[shard] = ComputeShardHash(store, shard);
-        Outbox.Add((member, new TreeRequest(self, _nonce, hashes)));
+        Send(new TreeRequest(self, _nonce, hashes));
+    }
+
+    private void Send(object request)
+    {
+        Outbox.Add((_currentPeer, request));
+        _responseDueMs = _nowMs + TimeoutMs;
     }
 
     private void FinishComparison(int pauseMs)
@@ -447,10 +460,14 @@ internal sealed class AntiEntropy(
         // If records were copied from this member, more may be missing, so compare with the same member again next time.
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
+        var pauseFactor = Math.Clamp((_sample?.ReceivedVersions ?? 0) / VersionsPerPause, 1, MaxPauseFactor);
+        _nextComparisonMs = _nowMs + (long)pauseFactor * pauseMs;
         _currentPeer = -1;
-        _recheck = null;
-        _nextComparisonMs = _nowMs + (long)_pauseFactor * pauseMs;
-        _pauseFactor = 1;
+        _history.Stop();
+        _sample = null;
+        _hasFetched = false;
+        _responseDueMs = long.MaxValue;
+        _recheckDueMs = long.MaxValue;
     }
 
     private int SelectNextPeer()
@@ -464,7 +481,15 @@ internal sealed class AntiEntropy(
         return -1;
     }
 
-    private bool IsCurrent(int from, ulong nonce) => from == _currentPeer && nonce == _nonce;
+    // Returns true if a response belongs to the request in flight. The nonce then changes, so that duplicates are ignored.
+    private bool TryAccept(int from, ulong nonce)
+    {
+        if (from != _currentPeer || nonce != _nonce)
+            return false;
+        _nonce++;
+        _responseDueMs = long.MaxValue;
+        return true;
+    }
 
     private ShardLeaves GetLeafHashes(int shard)
     {
@@ -481,7 +506,7 @@ internal sealed class AntiEntropy(
         {
             for (var leaf = 0; leaf < remote.Hashes.Count && leaf < MerkleTree.LeafCount; leaf++)
             {
-                if (store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
+                if (!_history.Contains(remote.Shard, leaf, remote.Hashes[leaf]))
                     leaves.Add((remote.Shard, leaf));
                 if (leaves.Count == MaxLeaves)
                     return [.. leaves];

@@ -89,6 +89,7 @@ internal sealed class BulkScheduler(Replica replica, Pacer pacer)
         [
             _otherPages,
             replica.Snapshots,
+            replica.CanVote ? replica.Versions : null,
             canStore ? replica.Recovery : null,
             canStore ? replica.AntiEntropy : null,
             canIngest ? Ingests : null,

@@ -36,7 +36,16 @@ internal interface IRecordStore
     KeyTotals Totals { get; }
 
     /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
-    long GetCount(int shard);
+    long GetCount(int shard)
+    {
+        var count = 0L;
+        for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
+            count += GetCount(shard, leaf);
+        return count;
+    }
+
+    /// <summary>Returns the number of keys of a Merkle tree leaf, including tombstones, without reading any record.</summary>
+    int GetCount(int shard, int leaf);
 
     /// <summary>Gets the counts of the stored tombstones.</summary>
     TombstoneCounts Tombstones { get; }

@@ -135,6 +135,9 @@ internal sealed class Replica
     /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
     public SnapshotServer Snapshots { get; }
 
+    /// <summary>Gets the component that serves the versions requests of the current epoch.</summary>
+    public VersionServer Versions { get; private set; } = null!;
+
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
     public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
 
@@ -285,7 +288,7 @@ internal sealed class Replica
                 break;
             case VersionsRequest m when m.From != self:
                 if (CanVote)
-                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                    Versions.OnRequest(m);
                 break;
             case RecordsRequest m when m.From != self:
                 if (CanVote)
@@ -445,6 +448,7 @@ internal sealed class Replica
             _afterSync.DiscardMessages();
         _changeLog.OnTick(nowMs);
         Snapshots.OnTick(nowMs);
+        Versions.OnTick(nowMs);
         Recovery?.OnTick(nowMs);
         if (CanVote)
         {
@@ -502,6 +506,7 @@ internal sealed class Replica
             OnCopied = OnStored,
             StreamLimits = _limits.Stream,
         };
+        Versions = new VersionServer(_store, _self, _limits.AntiEntropy.MessageSize, SendToReplica);
         _refreshScanner.TooOldKeys = _antiEntropy.TooOldKeys;
         _acceptor = new Acceptor(_store, _self, configuration.Epoch)
         {
@@ -509,7 +514,7 @@ internal sealed class Replica
             StoreUnaccepted = _antiEntropy.StoreUnaccepted,
             OnAccepted = OnStored,
             Marks = _marks,
-            OnPurged = key => _antiEntropy.Pass?.OnPurged(key),
+            OnPurged = _antiEntropy.OnPurged,
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
@@ -523,6 +528,7 @@ internal sealed class Replica
     private void OnStored(Key key, Record record, RecordMetadata before)
     {
         _marks.OnStored(key, record);
+        _antiEntropy.OnStored(key);
         _changeLog.Add(key, record, before);
     }
 

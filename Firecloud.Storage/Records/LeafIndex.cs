@@ -18,13 +18,30 @@ internal sealed class LeafIndex(RecordHeap heap)
     // avoids most key comparisons.
     private const int AddressBits = 40;
 
+    // A larger leaf also keeps its keys in order, because listing a page would otherwise examine all of them.
+    private const int MaxUnsortedKeys = 1024;
+
     private ulong[] _slots = new ulong[4]; // The value 0 marks an empty slot.
+    private SortedKeySet? _sorted;
 
     /// <summary>Gets the number of records in the index.</summary>
     public int Count { get; private set; }
 
-    /// <summary>Gets the heap addresses of all records, in no particular order.</summary>
-    public IEnumerable<long> Addresses => _slots.Where(s => s != 0).Select(UnpackAddress);
+    /// <summary>Gets the approximate memory that the sorted keys of a large leaf use, in bytes.</summary>
+    public long SortedBytes { get; private set; }
+
+    private IEnumerable<long> Addresses => _slots.Where(s => s != 0).Select(UnpackAddress);
+
+    /// <summary>Returns the first keys that follow a key, in byte order.</summary>
+    public Key[] GetKeys(Key? after, int maxCount)
+    {
+        var rest = after is { } last ? new KeyInterval([.. last.Span, 0], null) : KeyInterval.All;
+        if (_sorted is not null)
+            return [.. _sorted.Enumerate(rest, isReverse: false).Take(maxCount)];
+        var byKey = Comparer<long>.Create((left, right) => heap.KeyAt(left).SequenceCompareTo(heap.KeyAt(right)));
+        var page = Addresses.Where(address => rest.Contains(heap.KeyAt(address))).Order(byKey).Take(maxCount);
+        return [.. page.Select(address => new Key(heap.KeyAt(address).ToArray()))];
+    }
 
     /// <summary>Returns the slot of a key, or -1 if the key is not in the index.</summary>
     public int Find(Key key)
@@ -54,6 +71,15 @@ internal sealed class LeafIndex(RecordHeap heap)
         if (Count > _slots.Length / 4 * 3)
             Grow();
         Insert(Pack(ComputeHash(key), address));
+        if (_sorted is not null)
+        {
+            AddSorted(key.Span);
+        }
+        else if (Count > MaxUnsortedKeys)
+        {
+            foreach (var existing in Addresses)
+                AddSorted(heap.KeyAt(existing));
+        }
     }
 
     /// <summary>
@@ -63,6 +89,8 @@ internal sealed class LeafIndex(RecordHeap heap)
     public void RemoveAt(int slot)
     {
         Count--;
+        if (_sorted is not null)
+            RemoveSorted(heap.KeyAt(this[slot]));
         var mask = _slots.Length - 1;
         for (var next = (slot + 1) & mask; _slots[next] != 0; next = (next + 1) & mask)
         {
@@ -72,6 +100,24 @@ internal sealed class LeafIndex(RecordHeap heap)
             slot = next;
         }
         _slots[slot] = 0;
+    }
+
+    // The key length counts twice, because the blocks of the sorted set are about half full.
+    private static int GetSortedBytes(ReadOnlySpan<byte> key) => 2 * (key.Length + sizeof(int));
+
+    private void AddSorted(ReadOnlySpan<byte> key)
+    {
+        _sorted ??= new SortedKeySet();
+        _sorted.Add(key);
+        SortedBytes += GetSortedBytes(key);
+    }
+
+    private void RemoveSorted(ReadOnlySpan<byte> key)
+    {
+        _sorted!.Remove(key);
+        SortedBytes -= GetSortedBytes(key);
+        if (Count == 0)
+            _sorted = null;
     }
 
     private void Grow()

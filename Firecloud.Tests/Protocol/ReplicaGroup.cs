@@ -18,9 +18,10 @@ internal sealed class ReplicaGroup
     private readonly ReplicaLimits _limits;
     private readonly Random _random = new(7);
     private readonly Replica[] _replicas = new Replica[4];
+    private readonly CountingStore[] _counters;
     private long _nowMs;
 
-    public ReplicaGroup(int shards = 1, int pageRecords = 20, int frameSize = 16 << 10)
+    public ReplicaGroup(int shards = 1, int pageRecords = 20, int frameSize = 16 << 10, bool countsReads = false)
     {
         _configuration = Make.Configuration(shards: shards);
         _limits = new(frameSize, new AntiEntropyLimits(1000, 60, 16 << 10))
@@ -28,6 +29,7 @@ internal sealed class ReplicaGroup
             Stream = new StreamLimits(pageRecords, TurnMs: 100),
         };
         Stores = [.. _replicas.Select(_ => new MemoryRecordStore(shards, 4) { Identity = new(1) { ClusterId = 1 } })];
+        _counters = countsReads ? [.. Stores.Select(CountingStore.Wrap)] : [];
         for (var member = 0; member < Stores.Length; member++)
             Restart(member);
     }
@@ -51,6 +53,14 @@ internal sealed class ReplicaGroup
     /// <summary>Gets the pages of records that were sent to member 3.</summary>
     public List<RangePage> Pages { get; } = [];
 
+    /// <summary>Gets the number of records that all members have read by key, if reads are counted.</summary>
+    public int Lookups => _counters.Sum(counter => counter.Lookups);
+
+    /// <summary>Gets the most records and keys that a member has read for one message, tick or flush.</summary>
+    public int MaxReadsPerStep { get; private set; }
+
+    public Replica this[int member] => _replicas[member];
+
     public static Key KeyOf(int number) => new($"key-{number:D6}");
 
     /// <summary>Stores one version of some keys at some members. A null value stores tombstones.</summary>
@@ -62,6 +72,23 @@ internal sealed class ReplicaGroup
             foreach (var member in members)
                 Stores[member].StoreRecord(key.Shard(_configuration.Shards), key, stored);
         }
+    }
+
+    /// <summary>Sends some members an Accept request for a key.</summary>
+    public void Accept(MemberSet members, int number, ulong sequence)
+    {
+        var key = KeyOf(number);
+        var record = Make.BlindWriteRecord(Make.Version(1, sequence), "v");
+        var accept = new ReplicaItem(
+            ReplicaOperation.Accept,
+            1,
+            key.Shard(_configuration.Shards),
+            record.Version.Ballot,
+            key,
+            record
+        );
+        foreach (var member in members)
+            _replicas[member].OnRequest(new ReplicaRequest(0, _configuration.Epoch, 1, [accept]));
     }
 
     /// <summary>Returns a record of member 3.</summary>
@@ -79,7 +106,8 @@ internal sealed class ReplicaGroup
 
     public void Restart(int member)
     {
-        _replicas[member] = new Replica(_configuration, member, Stores[member], _limits, _random);
+        var store = _counters.Length > 0 ? _counters[member].Proxy : Stores[member];
+        _replicas[member] = new Replica(_configuration, member, store, _limits, _random);
         var state = Stores[member].Identity.IsComplete ? NodeState.Voting : NodeState.Recovering;
         // Only member 3 runs anti-entropy, so that the other stores keep the differences that a test has created.
         MemberSet reachable = member == 3 ? [0, 1, 2, 3] : [];
@@ -123,7 +151,8 @@ internal sealed class ReplicaGroup
 
     private void Step()
     {
-        Observed.OnTick(_nowMs += Math.Max(StepMs, SlowExchangeMs), wallMs: 0);
+        _nowMs += Math.Max(StepMs, SlowExchangeMs);
+        CountReads(() => Observed.OnTick(_nowMs, wallMs: 0));
         foreach (var member in Recovering)
             Observed.TryHandle(new IncarnationRequest(member, Nonce: 1));
         var sent = new List<ReplicaMessage>();
@@ -131,7 +160,8 @@ internal sealed class ReplicaGroup
         {
             while (replica.HasOutput)
             {
-                var output = replica.Flush();
+                ReplicaOutput output = null!;
+                CountReads(() => output = replica.Flush());
                 sent.AddRange([.. output.Immediate, .. output.AfterSync]);
                 if (output.MustSync)
                     replica.OnSynced();
@@ -141,7 +171,16 @@ internal sealed class ReplicaGroup
             sent.Reverse();
         var codec = new Codec(4, _configuration.Shards);
         foreach (var (_, member, message) in sent.Where(m => m.To == ReplicaReceiver.Replica && !Unresponsive.Contains(m.Member)))
-            Deliver(_replicas[member], codec.Decode(codec.Encode(message)));
+            CountReads(() => Deliver(_replicas[member], codec.Decode(codec.Encode(message))));
+    }
+
+    private void CountReads(Action step)
+    {
+        var before = GetReads();
+        step();
+        MaxReadsPerStep = Math.Max(MaxReadsPerStep, GetReads() - before);
+
+        int GetReads() => _counters.Sum(counter => counter.Lookups + counter.ListedKeys);
     }
 
     private void Deliver(Replica replica, object message)

@@ -109,6 +109,21 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
         Assert.Equal(keys.Order(Key.ByBytes), _store.GetKeys(0, leaf: 0));
     }
 
+    [Fact]
+    public void MemoryRecordStore_lists_a_large_leaf_in_order_and_releases_its_memory()
+    {
+        var candidates = Enumerable.Range(0, int.MaxValue).Select(i => new Key($"{{tag}}{i}"));
+        var keys = candidates.Where(key => key.Leaf == 0).Take(1500).ToList();
+        var shard = StoreFixture.ShardOf(keys[0]);
+        keys.ForEach(key => Put(key, CreateRecord([1])));
+        keys[..100].ForEach(key => _store.DiscardRecord(shard, key));
+        var sorted = keys[100..].Order(Key.ByBytes).ToList();
+        Assert.Equal(sorted[701..711], _store.GetKeys(shard, 0, sorted[700], 10));
+        Assert.Equal(sorted, _store.GetKeys(shard, leaf: 0));
+        sorted.ForEach(key => _store.DiscardRecord(shard, key));
+        Assert.Equal(0, _store.GetSize().SizeBytes);
+    }
+
     private StoredRecord RandomRecord(Random random)
     {
         var randomRecord = StoreFixture.RandomRecord(random, Make.Version(1, ++_sequence));

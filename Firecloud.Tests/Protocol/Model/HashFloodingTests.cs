@@ -3,7 +3,6 @@
 // Keys are placed with unkeyed XXH3, so anyone can compute collisions. If eight bytes of a key equal an internal XXH3 constant,
 // the following eight bytes do not affect the hash.
 using System.Buffers.Binary;
-using System.Reflection;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
@@ -52,17 +51,17 @@ public sealed class HashFloodingTests
     [Fact]
     public void RangePageServer_reads_only_about_one_page_of_keys_from_a_large_Merkle_tree_leaf()
     {
-        var (store, listed) = CreateCountingStore(10_000);
+        var store = CountingStore.Wrap(CreateFilledStore(10_000));
         var configuration = Make.Configuration();
         var request = new RangePageRequest(0, 1, KeyInterval.All, false, 1000, RangePageContent.Keys) { InLeafOrder = true };
-        var page = RangePageServer.ReadPage(store, configuration, 0, request, 48 << 10);
+        var page = RangePageServer.ReadPage(store.Proxy, configuration, 0, request, 48 << 10);
         Assert.Equal(64, page.Entries.Count);
-        Assert.InRange(listed(), page.Entries.Count, page.Entries.Count + 40);
+        Assert.InRange(store.ListedKeys, page.Entries.Count, page.Entries.Count + 40);
         Assert.True(page.HasMore);
 
         var rest = new RangeOrder(IsReverse: false, IsByLeaf: true, Shards: 1).After(request.Interval, page.Entries[^1].Key)!;
-        var next = RangePageServer.ReadPage(store, configuration, 0, request with { Interval = rest }, 48 << 10);
-        Assert.InRange(listed(), 128, 128 + 80);
+        var next = RangePageServer.ReadPage(store.Proxy, configuration, 0, request with { Interval = rest }, 48 << 10);
+        Assert.InRange(store.ListedKeys, 128, 128 + 80);
         Assert.Equal(
             Enumerable.Range(0, 10_000).Select(CollidingKey).Order(Key.ByBytes).Take(128),
             page.Entries.Concat(next.Entries).Select(entry => entry.Key)
@@ -80,23 +79,6 @@ public sealed class HashFloodingTests
             .Distinct()
             .Count();
         Assert.InRange(distinctHashes, 250, 256);
-    }
-
-    [Fact]
-    public void AntiEntropy_pauses_longer_after_comparing_a_large_leaf()
-    {
-        var (store, limits) = (CreateFilledStore(3000), new AntiEntropyLimits(100, 10, 48 << 10));
-        var antiEntropy = new AntiEntropy(Make.Configuration(), 0, store, limits, new Random(1));
-        antiEntropy.SetReachable([0, 1]);
-        antiEntropy.OnTick(0);
-        var nonce = ((TreeRequest)antiEntropy.Outbox[0].Message).Nonce;
-        var versions = antiEntropy.OnRequest(new VersionsRequest(1, nonce, [(0, CollidingKey(0).Leaf)]));
-        antiEntropy.OnResponse(versions with { From = 1 });
-
-        antiEntropy.OnTick(299);
-        Assert.Single(antiEntropy.Outbox);
-        antiEntropy.OnTick(300);
-        Assert.Equal(2, antiEntropy.Outbox.Count);
     }
 
     // Regression test: the keys of one Merkle tree leaf made a response exceed the maximum frame size. As a result, none of the
@@ -120,6 +102,7 @@ public sealed class HashFloodingTests
         );
         requester.SetReachable([0, 1]);
         var maxResponseBytes = 0L;
+        var server = new VersionServer(full, 1, limits.MessageSize, (_, response) => Deliver((VersionsResponse)response));
         for (var now = 1L; empty.Count < full.Count; now += 2)
         {
             Assert.InRange(now, 0, 5000);
@@ -134,9 +117,9 @@ public sealed class HashFloodingTests
                         requester.OnResponse(responder.OnRequest(q));
                         break;
                     case VersionsRequest q:
-                        var versions = responder.OnRequest(q);
-                        maxResponseBytes = Math.Max(maxResponseBytes, versions.Versions.Sum(v => v.Key.Length + 48L));
-                        requester.OnResponse(versions);
+                        server.OnRequest(q);
+                        while (server.HasWork)
+                            server.Step();
                         break;
                     case RecordsRequest q:
                         requester.OnResponse(responder.OnRequest(q));
@@ -144,8 +127,16 @@ public sealed class HashFloodingTests
                 }
             }
         }
-        Assert.InRange(maxResponseBytes, 1, 3 << 19);
+        Assert.InRange(maxResponseBytes, 1, 49 << 10);
         Assert.Equal(AntiEntropy.ComputeShardHash(full, 0), AntiEntropy.ComputeShardHash(empty, 0));
+
+        void Deliver(VersionsResponse versions)
+        {
+            maxResponseBytes = Math.Max(maxResponseBytes, versions.Versions.Sum(v => v.Key.Length + 48L));
+            requester.OnResponse(versions);
+            while (requester.HasWork)
+                requester.Step();
+        }
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
@@ -196,14 +187,6 @@ public sealed class HashFloodingTests
         return store;
     }
 
-    private static (IRecordStore Store, Func<int> Listed) CreateCountingStore(int keys)
-    {
-        var store = DispatchProxy.Create<IRecordStore, CountingStoreProxy>();
-        var counting = (CountingStoreProxy)(object)store;
-        counting.Store = CreateFilledStore(keys);
-        return (store, () => counting.Listed);
-    }
-
     private sealed class CountingAddress
     {
         public int ComparisonCount { get; private set; }
@@ -215,21 +198,5 @@ public sealed class HashFloodingTests
         }
 
         public override int GetHashCode() => 1;
-    }
-
-    /// <summary>A store proxy that counts the keys that the store lists.</summary>
-    public class CountingStoreProxy : DispatchProxy
-    {
-        internal IRecordStore Store { get; set; } = null!;
-
-        public int Listed { get; private set; }
-
-        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
-        {
-            var result = targetMethod!.Invoke(Store, args);
-            if (result is IReadOnlyList<Key> keys)
-                Listed += keys.Count;
-            return result;
-        }
     }
 }

@@ -91,7 +91,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
         _store.GetKeys(shard, leaf, after, maxCount);
 
-    public long GetCount(int shard) => _store.GetCount(shard);
+    public int GetCount(int shard, int leaf) => _store.GetCount(shard, leaf);
 
     public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
 
