@@ -43,9 +43,9 @@ internal static class ScanCommands
             Summary = "Returns a random key, or null if there are no keys.",
             Atomicity = RangeCommands.ListingAtomicity,
             Differences =
-                "The choice is not uniform. A key that follows a large gap in hash order is returned more often, and only about the first 256 keys "
-                + "of a hash bucket are chosen. For a user with key "
-                + "prefixes and in databases 1 to 15, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
+                "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
+                + "prefixes and in databases 1 to 15, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen. "
+                + "Only about the first 256 keys of a hash bucket can be chosen.",
             Run = call => call.RunOnRangesAsync(RandomKeyAsync),
         },
     ];
