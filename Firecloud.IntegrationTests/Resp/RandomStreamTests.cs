@@ -94,7 +94,11 @@ public sealed partial class RandomStreamTests
         }
     }
 
-    private static string Mask(string response) => TimeOrPageCount().Replace(response, "?");
+    private static string Mask(string response) => GroupCounter().Replace(TimeOrPageCount().Replace(response, "?"), "?");
+
+    // Redis 7.0 miscounts after a trim or a deletion. StreamLagTests checks these fields.
+    [GeneratedRegex("""(?<="(entries-read|lag)" )[^ \]]+""")]
+    private static partial Regex GroupCounter();
 
     [GeneratedRegex("""(?<=(idle|seen-time|tree-keys|tree-nodes)" ::)\d+|(?<=" ::)\d+(?= ::\d+\])""")]
     private static partial Regex TimeOrPageCount();

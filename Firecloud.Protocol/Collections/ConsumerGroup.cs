@@ -106,7 +106,7 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
         if (entries.Length == 0)
             return entries;
         var ids = Array.ConvertAll(entries, entry => entry.Id);
-        SetState(ids.Aggregate(State, new StreamCounter(stream).Advance));
+        SetState(new StreamCounter(stream).Advance(State, ids));
         Assign(
             consumer,
             nowMs,

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Collections;
 
-/// <summary>Derives the entries-read counter and the lag of consumer groups, with the same results as Redis 7.0.</summary>
+/// <summary>Derives the entries-read counter and the lag of consumer groups, with the same results as Redis 8.</summary>
 /// <param name="stream">The stream, whose entries must not change while the counter is in use.</param>
 internal sealed class StreamCounter(StreamTree stream)
 {
@@ -10,35 +10,41 @@ internal sealed class StreamCounter(StreamTree stream)
     // The oldest entry is in a page that most deliveries do not need.
     private UInt128 FirstId => _firstId ??= stream.FirstEntryId.Value;
 
-    /// <summary>Returns the state of a group after the delivery of its next entry.</summary>
-    public StreamGroup Advance(StreamGroup group, StreamId id) =>
-        group with
+    /// <summary>Returns the state of a group after the delivery of its next entries.</summary>
+    public StreamGroup Advance(StreamGroup group, StreamId[] ids)
+    {
+        // A trim leaves no trace of the entries that the group has missed.
+        var read = IsBeforeFirstEntry(group) ? StreamGroup.UnknownCount : group.EntriesRead;
+        var previous = group.LastId;
+        foreach (var id in ids)
         {
-            LastId = id,
-            EntriesRead = IsValidFrom(group, id) ? group.EntriesRead + 1 : CountAddedUpTo(id),
-        };
+            read = IsValidFrom(read, previous) ? read + 1 : CountAddedUpTo(id);
+            previous = id;
+        }
+        return group with { LastId = previous, EntriesRead = read };
+    }
 
     /// <summary>Returns the number of entries that a group has yet to receive, or null if deletions make it unknown.</summary>
     public long? GetLag(StreamGroup group)
     {
-        var read =
-            _metadata.EntriesAdded > 0 && IsValidFrom(group, group.LastId) ? group.EntriesRead : CountAddedUpTo(group.LastId);
+        if (stream.Length == 0 || (IsBeforeFirstEntry(group) && !HasGaps()))
+            return stream.Length;
+        var read = IsValidFrom(group.EntriesRead, group.LastId) ? group.EntriesRead : CountAddedUpTo(group.LastId);
         return read == StreamGroup.UnknownCount ? null : _metadata.EntriesAdded - read;
     }
 
-    private bool IsValidFrom(StreamGroup group, StreamId id) =>
-        group.EntriesRead != StreamGroup.UnknownCount
-        && (stream.Length == 0 || id.Value > _metadata.MaxDeletedId.Value || !HasGaps());
+    private bool IsBeforeFirstEntry(StreamGroup group) => stream.CountAfter(group.LastId) == stream.Length;
+
+    private bool IsValidFrom(long entriesRead, StreamId id) =>
+        entriesRead != StreamGroup.UnknownCount && (_metadata.MaxDeletedId == default || id.Value > _metadata.MaxDeletedId.Value);
 
     private bool HasGaps() => _metadata.MaxDeletedId != default && _metadata.MaxDeletedId.Value >= FirstId;
 
+    // The stream must not be empty.
     private long CountAddedUpTo(StreamId id)
     {
-        var added = _metadata.EntriesAdded;
-        if (added == 0 || id == _metadata.LastId || (stream.Length == 0 && id.Value < _metadata.LastId.Value))
-            return added;
-        if (id.Value > FirstId || HasGaps())
-            return StreamGroup.UnknownCount;
-        return added - stream.Length + (id.Value == FirstId ? 1 : 0);
+        if (id == _metadata.LastId)
+            return _metadata.EntriesAdded;
+        return id.Value == FirstId && !HasGaps() ? _metadata.EntriesAdded - stream.Length + 1 : StreamGroup.UnknownCount;
     }
 }

@@ -69,7 +69,7 @@ internal static class StreamGroupCommand
             var group = stream.FindGroup(name);
             if (isNew != (group is null))
                 return Fail(isNew ? StreamErrors.GroupExists : StreamErrors.NoGroup(arguments.Call[2], name));
-            var state = new StreamGroup(name, id ?? stream.Metadata.LastId, entriesRead);
+            var state = new StreamGroup(name, id ?? stream.Metadata.LastId, Math.Min(entriesRead, stream.Metadata.EntriesAdded));
             if (group is null)
                 stream.AddGroup(state);
             else

@@ -21,7 +21,8 @@ internal static class StreamInfoCommand
             "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
             "Describes a stream, its groups or the consumers of a group.",
             Plan,
-            "The fields are those of Redis 7.0. Only a delivery resets a consumer's idle time. `radix-tree-*` counts pages."
+            "The fields are those of Redis 7.0, but `entries-read` and `lag` are computed as in Redis 8. "
+                + "Only a delivery resets a consumer's idle time. `radix-tree-*` counts pages."
         ) with
         {
             Keys = new KeyPositions(2, 2, 1),
