@@ -9,6 +9,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
@@ -151,7 +152,10 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the clock of the node.</summary>
     internal TimeProvider Time => _context.Time;
 
-    /// <summary>Gets the time on which most members agree. It has the precision of the wall clock if that clock agrees.</summary>
+    /// <summary>Gets the bounds of the time on which most members agree.</summary>
+    internal ClusterTime ClusterTime => _context.ClusterTime;
+
+    /// <summary>Gets the upper bound of <see cref="ClusterTime"/>, with the wall clock's precision if that clock agrees.</summary>
     internal DateTimeOffset ClusterNow
     {
         get

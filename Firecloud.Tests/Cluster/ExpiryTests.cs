@@ -1,5 +1,6 @@
 // Tests expiration and read-modify-write updates on real nodes (see expiration in docs/internals/protocol.md).
 using System.Text;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.TestSupport.Clusters;
@@ -64,6 +65,21 @@ public sealed class ExpiryTests
         Array.ForEach(clocks, clock => clock.Error = TimeSpan.FromDays(1));
         await cluster.UntilAsync(0, status => Math.Abs(status.Health.ClockSkewMs) < 60_000);
         Assert.Null((await cluster.RunAsync(0, "before", Operation.Get)).Value);
+    }
+
+    [Fact]
+    public async Task Stream_ID_is_not_in_the_future_while_the_members_disagree_about_the_time()
+    {
+        SteppingClock[] clocks = [new() { Error = TimeSpan.FromDays(1) }, new()];
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1, 1], getClock: node => clocks[node]);
+        for (var node = 0; node < clocks.Length; node++)
+        {
+            await cluster.UntilAsync(node, status => Math.Abs(status.Health.ClockSkewMs) > 3_600_000);
+            await using var client = await cluster.ConnectAsync(node);
+            var response = await client.ExecuteAsync("XADD", "s", "*", "f", "v");
+            Assert.True(StreamId.TryParse(Encoding.ASCII.GetBytes(response.Trim('"')), out var id), response);
+            Assert.InRange((long)id.TimeMs - DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(), -3_600_000, 3_600_000);
+        }
     }
 
     [Fact]

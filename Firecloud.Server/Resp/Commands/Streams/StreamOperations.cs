@@ -9,7 +9,8 @@ namespace Firecloud.Server.Resp.Commands.Streams;
 internal static class StreamOperations
 {
     /// <summary>Returns the cluster time. Call it inside an operation, which can run long after it was planned.</summary>
-    public static long GetNowMs(this CommandCall call) => call.Server.Node.ClusterNow.ToUnixTimeMilliseconds();
+    /// <remarks>It is the lower bound, because an ID in the future would raise all later IDs of its stream.</remarks>
+    public static long GetNowMs(this CommandCall call) => call.Server.Node.ClusterTime.EarliestMs;
 
     public static CollectionOperation CreateRead(Action<StreamTree> read) =>
         CollectionOperation.Read(ValueKind.Stream, tree => read(new StreamTree((TreeCollection)tree)));
