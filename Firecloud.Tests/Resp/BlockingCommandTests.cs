@@ -91,6 +91,26 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         Assert.Equal(("nil", ":2", ":3"), (await client.ReadAsync(), await client.ReadAsync(), await client.ReadAsync()));
     }
 
+    [Theory]
+    [InlineData("XREAD BLOCK 1 STREAMS @ @s $ $", "XADD @s 1 f v", """[["@s", [["1-0", ["f", "v"]]]]]""")]
+    [InlineData("XREADGROUP GROUP g c BLOCK 1 STREAMS @s >", "XADD @s 1 f v", """[["@s", [["1-0", ["f", "v"]]]]]""")]
+    [InlineData("BLPOP @ 0.001", "RPUSH @ a", """["@", "a"]""")]
+    [InlineData("BZPOPMIN @ 0.001", "ZADD @ 1 a", """["@", "a", "1"]""")]
+    public async Task Blocking_command_returns_an_element_that_the_node_has_not_noticed_by_the_timeout(
+        string command,
+        string add,
+        string expected
+    )
+    {
+        // These keys use all watches, and the timeout is shorter than the interval at which the other keys are polled.
+        await BlockAsync($"BLPOP {string.Join(' ', Enumerable.Range(0, WaitQueues.MaxWatchedKeys).Select(i => $"@{i}"))} 0");
+        await ProduceAsync("XGROUP CREATE @s g $ MKSTREAM");
+        var client = await BlockAsync(command);
+        await ProduceAsync(add);
+        _time.Advance(TimeSpan.FromMilliseconds(1));
+        Assert.Equal(Bind(expected), await client.ReadAsync());
+    }
+
     [Fact]
     public async Task Blocked_connection_receives_published_messages()
     {
@@ -103,14 +123,13 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     [Theory]
     [InlineData(0)]
     [InlineData(2 << 20)]
-    public async Task Blocked_pop_is_canceled_when_the_client_disconnects_even_with_unread_input(int bytes)
+    public async Task Blocked_pop_ends_without_a_response_when_the_client_disconnects_even_with_unread_input(int bytes)
     {
         var client = await BlockAsync("BLPOP @ 0; SET @2 v");
         await client.SendAsync(new byte[bytes]);
         client.Socket.Shutdown(SocketShutdown.Send);
-        Assert.StartsWith("-ERR BLPOP was stopped", await client.ReadAsync(), StringComparison.Ordinal);
-        await ProduceAsync("RPUSH @ a");
         Assert.Null(await client.ReadAsync());
+        await ProduceAsync("RPUSH @ a");
         Assert.Equal((":1", "nil"), (await ProduceAsync("LLEN @"), await ProduceAsync("GET @2")));
     }
 
@@ -310,7 +329,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await ProduceAsync("WATCH @");
         var consumers = await BlockReadersAsync(2, "XREADGROUP GROUP g c BLOCK 500 STREAMS @ >");
         consumers[0].Socket.Shutdown(SocketShutdown.Send);
-        Assert.Matches("^-ERR XREADGROUP was stopped", await consumers[0].ReadAsync());
+        Assert.Null(await consumers[0].ReadAsync());
         _time.Advance(TimeSpan.FromSeconds(1));
         Assert.Equal("nil", await consumers[1].ReadAsync());
         Assert.Equal("[:0]", (await _producer.PipelineAsync(["MULTI"], ["XLEN", _key], ["EXEC"]))[^1]);

@@ -58,6 +58,21 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
+    public async Task Audit_log_records_a_blocking_pop_as_refused_if_it_ends_without_a_response()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        var resp = await cluster.StartRespServerAsync(0);
+        using var inbox = Subscribe(cluster);
+        await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
+        await client.SendAsync(RespClient.EncodeCommand(["BLPOP", "q", "0"]));
+        await Polling.UntilAsync(() => resp.Counters.BlockedClients == 1);
+
+        client.Socket.Shutdown(SocketShutdown.Send);
+
+        Assert.Equal("was refused BLPOP q", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
     public async Task Audit_log_records_the_key_of_a_collection_instead_of_each_B_tree_page()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings);

@@ -7,7 +7,7 @@ namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
 /// Runs a blocking command by repeating its non-blocking form. The timeout never interrupts an attempt, so a null response means
-/// that nothing was removed or delivered.
+/// that nothing was removed or delivered. The keys are read once more after the timeout, because changes are noticed late.
 /// </summary>
 /// <param name="call">The command.</param>
 internal abstract class BlockingCommand(CommandCall call)
@@ -64,9 +64,7 @@ internal abstract class BlockingCommand(CommandCall call)
 
     /// <summary>Closes the connection and returns its last response if the wait cannot continue.</summary>
     protected ResponseWriter? EndIfInterrupted(Waiter waiter) =>
-        Client.HasInputEnded ? Stop()
-        : waiter.HasFailed || Client.IsDraining ? Disconnect()
-        : null;
+        Client.HasInputEnded || waiter.HasFailed || Client.IsDraining ? Disconnect() : null;
 
     /// <summary>Returns null for a null response. Transient refusals are retried until the request timeout.</summary>
     protected async Task<ResponseWriter?> AttemptAsync(CommandSpec spec)
@@ -76,8 +74,9 @@ internal abstract class BlockingCommand(CommandCall call)
             CommandCall attempt;
             using (await call.Account.BeginStepAsync(call.GetStepCost()))
             {
+                // The client may have exited, in which case a popped element would be lost.
                 if (Client.HasInputEnded)
-                    return Stop();
+                    return Disconnect();
                 attempt = Plan(spec);
                 // Even a read runs in a group, so that the readers that wake together share it.
                 attempt.Command = new PlannedCommand(attempt);
@@ -86,7 +85,7 @@ internal abstract class BlockingCommand(CommandCall call)
             await Client.Batch.RunAsync();
             call.IsLong = attempt.IsLong;
             if (attempt.Refusal == RefusalCode.Cancelled && Client.HasInputEnded)
-                return Stop();
+                return Disconnect();
             var mustRetry =
                 attempt.Refusal is RefusalCode.NoQuorum or RefusalCode.Busy or RefusalCode.TimedOut or RefusalCode.NotReady;
             if (mustRetry && (Client.IsDraining || Stopwatch.GetElapsedTime(startedAt) >= call.Server.Budget.Timeout))
@@ -119,17 +118,11 @@ internal abstract class BlockingCommand(CommandCall call)
         return buffer.WrittenSpan is [(byte)'_', ..] or [(byte)'*' or (byte)'$', (byte)'-', ..];
     }
 
-    // Ends the wait without a response. Some job queue clients exit after an error, but all of them reconnect.
+    // Ends the wait without a response. Some job queue clients report an error or exit after it, but all of them reconnect.
     private ResponseWriter Disconnect()
     {
+        call.Rejection = "ERR The wait was interrupted."; // The audit log must not report the command as executed.
         Client.Close();
         return _ => { };
-    }
-
-    // Gives up without popping when the input has ended. The client may have exited, in which case the element would be lost.
-    private ResponseWriter Stop()
-    {
-        Client.Close();
-        return Responses.Fail(Responses.InputEnded(call));
     }
 }

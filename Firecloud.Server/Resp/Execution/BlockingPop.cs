@@ -13,6 +13,7 @@ internal sealed class BlockingPop(CommandCall call) : BlockingCommand(call)
     {
         for (var isFirst = true; ; isFirst = false)
         {
+            var isLast = waiter.HasTimedOut;
             var mayFail = false;
             var mayHaveElements = false;
             foreach (var state in await queues.CheckAsync(waiter))
@@ -23,16 +24,17 @@ internal sealed class BlockingPop(CommandCall call) : BlockingCommand(call)
             // If the first check fails or finds a wrong type, pop immediately to report the error. As in Redis, a later change of
             // type does not end the wait.
             var mustPop = isFirst && mayFail;
-            if (!mustPop)
+            // Before timing out, try to pop even elements meant for older waiters, because null must mean that the keys were
+            // empty.
+            mustPop |= isLast && mayHaveElements;
+            if (!mustPop && !isLast)
                 await BlockAsync(waiter);
             if (EndIfInterrupted(waiter) is { } end)
                 return end;
-            // Before timing out, try to pop even elements meant for older waiters, because null must mean that the keys were
-            // empty.
-            var shouldPop = mustPop || mayHaveElements || waiter.IsWoken;
+            var shouldPop = mustPop || waiter.IsWoken;
             if (shouldPop && await AttemptAsync(Call.Spec) is { } response)
                 return response;
-            if (waiter.HasTimedOut)
+            if (isLast)
                 return writer => writer.NullArray();
         }
     }

@@ -53,14 +53,10 @@ internal static class Responses
     /// </summary>
     public static string NoTurn(CommandCall call) =>
         call.Account.ReadsStopped.IsCancellationRequested
-            ? InputEnded(call)
+            ? $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "
+                + "until the response arrives."
             : $"BUSY {call.Spec.Name} waited for processor time for {call.Server.Node.Settings.RequestTimeoutMs} ms "
                 + "(firecloud.request-timeout). Retry with fewer concurrent expensive commands.";
-
-    /// <summary>Returns the error for a command that was not applied, because its client may have disconnected.</summary>
-    public static string InputEnded(CommandCall call) =>
-        $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "
-        + "until the response arrives.";
 
     /// <summary>Returns the error of the first request that was refused or has an unknown outcome, or null.</summary>
     public static string? FirstError(RespRequest[] requests) =>

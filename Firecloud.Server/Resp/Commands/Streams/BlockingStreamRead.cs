@@ -28,13 +28,11 @@ internal sealed class BlockingStreamRead(CommandCall call, StreamReadOptions opt
             await BlockAsync(waiter);
             if (EndIfInterrupted(waiter) is { } end)
                 return end;
-            if (waiter.IsWoken)
-            {
-                waiter.IsWoken = false;
-                if (await TryReadAsync(queues, waiter, probesFirst: true) is { } response)
-                    return response;
-            }
-            if (waiter.HasTimedOut)
+            var isLast = waiter.HasTimedOut;
+            waiter.IsWoken = false;
+            if (await TryReadAsync(queues, waiter, probesFirst: true) is { } response)
+                return response;
+            if (isLast)
                 return StreamResponses.NullArray;
         }
     }
