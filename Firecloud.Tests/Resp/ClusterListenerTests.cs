@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -34,6 +35,44 @@ public sealed class ClusterListenerTests
         Assert.Equal(["+OK", "+OK"], await client.PipelineAsync(["ASKING"], ["MSET", "foo", "1", "bar", "2"]));
         Assert.Matches("^-ERR .*resp.cluster.listen", await standalone.ExecuteAsync("CLUSTER", "NODES"));
         Assert.Matches("redis_mode:standalone.*cluster_enabled:0", await standalone.ExecuteAsync("INFO"));
+    }
+
+    [Fact]
+    public async Task PUBSUB_reports_only_the_local_subscriptions_so_that_the_sum_over_the_nodes_is_correct()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Listener, [2, 1]);
+        await using RespTestClient subscriber = await ConnectAsync(cluster, 0),
+            local = await ConnectAsync(cluster, 0),
+            remote = await ConnectAsync(cluster, 1);
+        await subscriber.PipelineAsync(["SUBSCRIBE", "c"], ["SSUBSCRIBE", "c"], ["PSUBSCRIBE", "p*"]);
+        string[][] queries =
+        [
+            .. "NUMSUB c;SHARDNUMSUB c;NUMPAT;CHANNELS;SHARDCHANNELS".Split(';').Select(query => $"PUBSUB {query}".Split(' ')),
+        ];
+
+        Assert.Equal(["[\"c\", :1]", "[\"c\", :1]", ":1", "[\"c\"]", "[\"c\"]"], await local.PipelineAsync(queries));
+        Assert.Equal(["[\"c\", :0]", "[\"c\", :0]", ":0", "[]", "[]"], await remote.PipelineAsync(queries));
+    }
+
+    [Fact]
+    public async Task Stopped_member_is_listed_as_failed_until_it_is_removed()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Listener, []);
+        await using var client = await ConnectAsync(cluster, 0);
+        var port = GetPort(cluster, 3);
+        await UntilAsync(async () => Regex.Count(await ListAsync("NODES"), " connected") == 4, () => "A member is missing.");
+
+        await cluster.CrashAsync(3);
+        await UntilAsync(async () => Regex.IsMatch(await ListAsync("NODES"), "fail"), () => "No member has failed.");
+        Assert.Matches($":{port}@0 slave,fail [0-9a-f]{{40}} 0 0 0 disconnected", await ListAsync("NODES"));
+        Assert.Matches($":{port},[^]]*\"replica\"[^]]*\"fail\"", await ListAsync("SHARDS"));
+        Assert.Matches("cluster_known_nodes:4", await ListAsync("INFO"));
+        Assert.DoesNotMatch($":{port},", await ListAsync("SLOTS"));
+
+        await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.Remove, cluster.GetEndpoint(3), "", 0));
+        await UntilAsync(async () => !Regex.IsMatch(await ListAsync("NODES"), $":{port}@"), () => "The member is still listed.");
+
+        Task<string> ListAsync(string subcommand) => client.ExecuteAsync("CLUSTER", subcommand);
     }
 
     [Fact, Trait("Category", "Extended")]
@@ -72,8 +111,10 @@ public sealed class ClusterListenerTests
         Assert.Equal("+OK", await first.ExecuteAsync("FLUSHDB"));
         await AssertListsAsync(standalone, moved);
 
+        var stoppedPort = GetPort(cluster, 4);
         await cluster.CrashAsync(4);
         await UntilRedirectedAsync(first, "foo", cluster, 5);
+        Assert.Matches($":{stoppedPort}@0 slave,fail ", await first.ExecuteAsync("CLUSTER", "NODES"));
     }
 
     [Fact]

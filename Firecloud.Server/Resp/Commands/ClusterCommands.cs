@@ -58,6 +58,7 @@ internal static class ClusterCommands
         };
     }
 
+    // As in Redis, stopped replicas are omitted, because clients connect to every node of this response.
     private static void WriteSlots(RespWriter writer, ClusterTopology topology)
     {
         var ranges = topology.GetRanges().ToList();
@@ -93,8 +94,8 @@ internal static class ClusterCommands
                 writer.Integer(range.Last);
             }
             writer.Bulk("nodes");
-            writer.Array(cell.Nodes.Count);
-            foreach (var node in cell.Nodes)
+            writer.Array(cell.AllNodes.Count);
+            foreach (var node in cell.AllNodes)
                 WriteNode(writer, cell, node, usesTls);
         }
     }
@@ -115,7 +116,7 @@ internal static class ClusterCommands
         writer.Bulk("replication-offset");
         writer.Integer(0);
         writer.Bulk("health");
-        writer.Bulk(cell.IsReachable ? "online" : "fail");
+        writer.Bulk(cell.HasFailed(node) ? "fail" : "online");
     }
 
     private static string FormatNodes(ClusterTopology topology)
@@ -124,11 +125,12 @@ internal static class ClusterCommands
         var text = new StringBuilder();
         foreach (var cell in topology.Cells)
         {
-            var link = cell.IsReachable ? "connected" : "disconnected";
-            foreach (var node in cell.Nodes)
+            foreach (var node in cell.AllNodes)
             {
                 var myself = node == topology.Self ? "myself," : "";
-                var role = node == cell.Primary ? "master -" : $"slave {cell.Primary.Id}";
+                var failure = cell.HasFailed(node) ? ",fail" : "";
+                var role = node == cell.Primary ? $"master{failure} -" : $"slave{failure} {cell.Primary.Id}";
+                var link = cell.HasFailed(node) ? "disconnected" : "connected";
                 var slots = node == cell.Primary ? string.Concat(ranges[cell]) : "";
                 text.Append(CultureInfo.InvariantCulture, $"{node.Id} {node}@0 {myself}{role} 0 0 0 {link}{slots}\n");
             }
@@ -140,7 +142,7 @@ internal static class ClusterCommands
     private static string FormatInfo(ClusterTopology topology) =>
         $"cluster_state:ok\r\ncluster_slots_assigned:{HashSlots.Count}\r\ncluster_slots_ok:{HashSlots.Count}\r\n"
         + "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\n"
-        + $"cluster_known_nodes:{topology.Cells.Sum(cell => cell.Nodes.Count)}\r\n"
+        + $"cluster_known_nodes:{topology.Cells.Sum(cell => cell.AllNodes.Count)}\r\n"
         + $"cluster_size:{topology.GetRanges().DistinctBy(range => range.Cell).Count()}\r\n"
         + "cluster_current_epoch:0\r\ncluster_my_epoch:0\r\n";
 }

@@ -25,18 +25,39 @@ internal sealed record ClusterNode(string Id, string Host, int Port)
 }
 
 /// <summary>A cell as Redis Cluster clients see it.</summary>
-/// <param name="id">The number of the cell.</param>
-/// <param name="addresses">The Redis Cluster addresses of the members, starting with that of the primary.</param>
-/// <param name="isReachable">True if a member of the cell responds.</param>
-internal sealed class ClusterCell(int id, IEnumerable<string> addresses, bool isReachable)
+internal sealed class ClusterCell
 {
-    public int Id => id;
+    /// <param name="id">The number of the cell.</param>
+    /// <param name="addresses">The Redis Cluster addresses of the running members, starting with that of the primary.</param>
+    /// <param name="isReachable">True if a member of the cell responds.</param>
+    /// <param name="map">The cluster map.</param>
+    /// <param name="previous">The previous topology, or null.</param>
+    public ClusterCell(int id, IEnumerable<string> addresses, bool isReachable, ClusterMap map, ClusterTopology? previous)
+    {
+        Id = id;
+        IsReachable = isReachable;
+        Nodes = [.. addresses.Select(ClusterNode.Parse)];
+        // Other cells report only their running members. The member count limits the others, so that a removed one is forgotten.
+        var memberCount = map.FindCell(id)?.Members.Count() ?? 0;
+        var known = previous?.Cells.FirstOrDefault(cell => cell.Id == id)?.AllNodes ?? [];
+        AllNodes = [.. Nodes, .. known.Except(Nodes).Take(memberCount - Nodes.Count)];
+    }
 
-    public bool IsReachable => isReachable;
+    public int Id { get; }
 
-    public IReadOnlyList<ClusterNode> Nodes { get; } = [.. addresses.Select(ClusterNode.Parse)];
+    public bool IsReachable { get; }
+
+    /// <summary>Gets the running nodes, starting with the primary.</summary>
+    public IReadOnlyList<ClusterNode> Nodes { get; }
+
+    /// <summary>
+    /// Gets the running nodes, followed by the stopped ones. Lettuce rejects a redirect to a node that was not listed.
+    /// </summary>
+    public IReadOnlyList<ClusterNode> AllNodes { get; }
 
     public ClusterNode Primary => Nodes[0];
+
+    public bool HasFailed(ClusterNode node) => !IsReachable || !Nodes.Contains(node);
 }
 
 /// <summary>
@@ -62,11 +83,11 @@ internal sealed class ClusterTopology
     {
         var (localCell, map) = view.Placement;
         Self = ClusterNode.Parse(address);
-        LocalCell = new ClusterCell(localCell, service.ClusterAddresses.Union([address]), isReachable: true);
+        LocalCell = new ClusterCell(localCell, service.ClusterAddresses.Union([address]), isReachable: true, map, previous);
         IsPrimary = LocalCell.Primary == Self;
         var cells = view
             .RedisClusterAddresses.Where(cell => cell.Value.Count > 0)
-            .Select(cell => new ClusterCell(cell.Key, cell.Value, view.Responsive[cell.Key].Count > 0))
+            .Select(cell => new ClusterCell(cell.Key, cell.Value, view.Responsive[cell.Key].Count > 0, map, previous))
             .Append(LocalCell)
             .ToDictionary(cell => cell.Id);
         Cells = [.. cells.Values.OrderBy(cell => cell.Id)];

@@ -139,7 +139,10 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
 
     private async Task<List<SubscriptionPage>> QueryAsync(SubscriptionQuery query)
     {
-        var pages = await call.Server.Node.SurveyAsync(new SubscriptionSurvey(query, _unresponsive), stop);
+        // Clients in cluster mode query every node and add up the results.
+        var pages = call.Session.IsCluster
+            ? []
+            : await call.Server.Node.SurveyAsync(new SubscriptionSurvey(query, _unresponsive), stop);
         await call.RunStepsAsync([query], canRefuse: true, local => pages.Add(call.Server.Channels.Report(local, MaxPageBytes)));
         return pages;
     }

@@ -46,10 +46,10 @@ internal static class PublishCommands
             Summary =
                 "Returns the channels that have subscribers, the number of subscribers of the given channels, or the number of distinct patterns.",
             Differences =
-                "The results cover the clients of all nodes but are not a snapshot. A node that does not respond within "
-                + "one second counts as having no subscribers. Channels that the user may not read appear to have no "
-                + "subscribers. For a user with key prefixes, NUMPAT counts only that user's patterns. CHANNELS fails if "
-                + "the names total more than `firecloud.advanced.resp.max-output` bytes. "
+                "Except on the Redis Cluster listener, the results cover the clients of all nodes but are not a snapshot. "
+                + "A node that does not respond within one second counts as having no subscribers. Channels that the user may "
+                + "not read appear to have no subscribers. For a user with key prefixes, NUMPAT counts only that user's "
+                + "patterns. CHANNELS fails if the names total more than `firecloud.advanced.resp.max-output` bytes. "
                 + "The command is refused in transactions and scripts.",
             Run = PubSubCommand.RunAsync,
         },
