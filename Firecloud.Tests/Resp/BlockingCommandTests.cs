@@ -106,6 +106,9 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await BlockAsync($"BLPOP {string.Join(' ', Enumerable.Range(0, WaitQueues.MaxWatchedKeys).Select(i => $"@{i}"))} 0");
         await ProduceAsync("XGROUP CREATE @s g $ MKSTREAM");
         var client = await BlockAsync(command);
+        // A new stream reader causes two reads in the background, which must not find the entry. These writes take longer.
+        for (var i = 0; i < 20; i++)
+            await ProduceAsync("INCR @n");
         await ProduceAsync(add);
         _time.Advance(TimeSpan.FromMilliseconds(1));
         Assert.Equal(Bind(expected), await client.ReadAsync());
