@@ -84,6 +84,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     protected override void OnReceive(object message)
     {
+        _gateway?.Wake(NowMs);
         switch (message)
         {
             case PendingRequest request:
@@ -280,10 +281,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void OnActivity()
     {
         _hasNewActivity = true;
-        if (!_isIdle)
-            return;
-        SetIdle(false);
-        _gateway?.OnTick(NowMs); // The gateway derives deadlines from the time of its last tick.
+        if (_isIdle)
+            SetIdle(false);
     }
 
     // A client is not idle while a member is unavailable, because it polls for the return or the replacement of that member.

@@ -357,6 +357,7 @@ internal sealed class Coordinator
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Wake(long nowMs)
     {
+        Gateway.Wake(nowMs);
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
             Proposer.StepDownAll();
         _context.Calls.NowMs = nowMs;

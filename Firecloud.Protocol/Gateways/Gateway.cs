@@ -272,6 +272,12 @@ internal sealed class Gateway
         }
     }
 
+    /// <summary>
+    /// Advances the clock before an input is processed. The time of the last tick is not sufficient, because inputs can precede
+    /// the first tick after a process pause, and their deadlines would then lie in the past.
+    /// </summary>
+    public void Wake(long nowMs) => _nowMs = nowMs;
+
     /// <summary>Advances the clock, fails requests whose deadline has passed, and retries attempts that have timed out.</summary>
     public void OnTick(long nowMs)
     {

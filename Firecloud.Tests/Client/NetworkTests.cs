@@ -10,15 +10,18 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Client.Connections;
 using Firecloud.Host.Doctor;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Logging.Abstractions;
 using Xunit;
 
@@ -350,6 +353,26 @@ public sealed class NetworkTests
 
         await using var held = await client.LockAsync($"lock/{prefix}", cancellationToken: stop.Token);
         Assert.True(held.IsHeld);
+    }
+
+    [Fact]
+    public async Task Write_that_precedes_the_first_tick_after_a_process_pause_has_its_full_timeout()
+    {
+        const int TimeoutMs = 30_000;
+        var clock = new SkippingClock();
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var application = new ApplicationSystem(new());
+        ((SleepingScheduler)application.System.Scheduler).Time = clock;
+        await using var client = FirecloudClient.For(application.System, cluster.GetEndpoint(0));
+        await client.PutAsync("k", "before");
+        var write = new PendingCall(new Key("k"), Operation.Put([1]), TimeoutMs);
+
+        clock.Skip(TimeSpan.FromMinutes(1));
+        var resumedMs = clock.MonotonicMs();
+        client.Operations.Connection.Store.Submit(write);
+
+        Assert.Equal(ResultKind.Done, (await write.Task).Kind);
+        Assert.InRange(write.DeadlineMs, resumedMs + TimeoutMs, long.MaxValue);
     }
 
     // Asserts that every node appears in the cluster survey, which the status and doctor commands print.

@@ -1,4 +1,5 @@
 using System.Security.Authentication;
+using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Transport.Sealing;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -39,19 +40,9 @@ internal sealed class CertificateRejections
     {
         var earlierLines = _log.Lines.Count;
         var rejections = _log.Lines.Skip(earlierLines).Where(line => line.Contains("F310", StringComparison.Ordinal));
-        _clock.SkipWarningInterval();
+        _clock.Skip(TimeSpan.FromSeconds(10)); // A listener logs only one rejection in ten seconds.
         await action();
         await Polling.UntilAsync(() => rejections.Any(), $"The node logged no rejection. Expected: {reason}");
         Assert.True(rejections.First().Contains(reason, StringComparison.Ordinal), $"Expected '{reason}': {rejections.First()}");
-    }
-
-    // A listener logs only one rejection in ten seconds.
-    private sealed class SkippingClock : TimeProvider
-    {
-        private long _skippedTicks;
-
-        public void SkipWarningInterval() => Interlocked.Add(ref _skippedTicks, 10 * TimestampFrequency);
-
-        public override long GetTimestamp() => base.GetTimestamp() + Interlocked.Read(ref _skippedTicks);
     }
 }

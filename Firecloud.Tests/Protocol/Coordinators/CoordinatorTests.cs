@@ -373,6 +373,23 @@ public class CoordinatorTests
     }
 
     [Fact]
+    public void Write_that_precedes_the_first_tick_after_a_process_pause_has_its_full_timeout()
+    {
+        var node = CreateNode(0);
+        var call = new PendingCall(Make.Key, Make.Put("v"), 5000);
+        node.OnTick(1000);
+
+        node.Wake(7000);
+        node.Submit(call);
+        node.Flush();
+
+        node.OnTick(11_999);
+        Assert.False(call.Task.IsCompleted);
+        node.OnTick(12_000);
+        Assert.True(call.Task.IsCompleted);
+    }
+
+    [Fact]
     public void Coordinator_tolerates_longer_pauses_before_releasing_its_shards_under_CPU_starvation()
     {
         var node = CreateNode(0);

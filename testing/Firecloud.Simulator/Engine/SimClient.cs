@@ -112,6 +112,7 @@ internal sealed class SimClient : ISimEndpoint
 
     private void BeforeInput()
     {
+        Gateway.Wake(_simulation.NowMs);
         if (!_ticking)
             Gateway.OnTick(_simulation.NowMs);
         Links.OnTick(_simulation.NowMs);
