@@ -28,6 +28,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     private long _nowMs;
     private long _nextHeartbeatMs;
     private int _rounds;
+    private int _mapRequests;
     private bool _hasMapOfOtherCell;
 
     /// <summary>Gets the outgoing messages. The hosting actor sends them and clears the list.</summary>
@@ -200,10 +201,11 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         if (_links.Count == 0 || nowMs < _nextHeartbeatMs)
             return;
         _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
-        // Each periodic refresh requests the cluster map from just one serving member, in round-robin order, so that the cost
-        // does not grow with the number of healthy cells. Only such a member can report that a silent cell has been removed.
         var isRefresh = ++_rounds % RoundsPerRefresh == 0;
-        var refreshed = isRefresh ? _rounds / RoundsPerRefresh % Math.Max(1, _links.Sum(link => link.Serving.Count)) : -1;
+        // A silent cell may have been removed, which only another cell can report. Its requests fail until the new map arrives.
+        var needsMap = isRefresh || _links.Exists(link => link.Serving.IsEmpty);
+        // Only one serving member is asked, in round-robin order, so that the cost does not grow with the number of cells.
+        var refreshed = needsMap ? ++_mapRequests % Math.Max(1, _links.Sum(link => link.Serving.Count)) : -1;
         foreach (var (link, member) in _byAddress.Values)
         {
             if ((link.Serving.Contains(member) && refreshed-- == 0) || NeedsHeartbeat(link, member, isRefresh))

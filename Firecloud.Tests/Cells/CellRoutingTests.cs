@@ -233,22 +233,48 @@ public sealed class CellRoutingTests
         Assert.False(_links.Contains(OtherMaster));
     }
 
-    [Fact]
-    public void Every_refresh_of_the_cluster_map_reaches_a_serving_member_while_another_cell_is_silent()
+    [Theory]
+    [InlineData(true, 250)]
+    [InlineData(false, 2000)]
+    public void CellLinks_requests_the_cluster_map_from_one_serving_member_at_a_time(bool isCellSilent, int intervalMs)
     {
-        var home = CreateMap().Cells[0].Configuration.WithPlacement(new Placement(0, CreateMap()));
-        _links.LinkHome(_ => true, nowMs: 0);
+        ConnectHome(CreateMap());
+        if (!isCellSilent)
+            Confirm(CreateMap());
+        var asked = new HashSet<Member>();
         for (var nowMs = 250; nowMs <= 16_000; nowMs += 250)
         {
             _links.Outbox.Clear();
 
             _links.OnTick(nowMs);
 
-            if (nowMs % 2000 == 0)
-                Assert.Single(_links.Outbox, message => _links.IsHome(message.To));
-            foreach (var (index, member) in GetMembers(0).Index())
-                _links.TryHandle(member, new ConfigurationReply(index, home, new SizeLimits(100, 100), Ready: true));
+            var serving = _links.Outbox.Select(message => message.To).Where(to => !isCellSilent || _links.IsHome(to)).ToArray();
+            Assert.Equal(nowMs % intervalMs == 0 ? 1 : 0, serving.Length);
+            asked.UnionWith(serving);
+            RespondFromHome(CreateMap());
+            if (!isCellSilent)
+                Confirm(CreateMap());
         }
+        Assert.Equal(isCellSilent ? 4 : 8, asked.Count);
+    }
+
+    [Fact]
+    public void Request_for_a_cell_that_was_removed_and_stopped_unnoticed_reaches_the_new_cell_after_one_heartbeat()
+    {
+        var there = CreateSealedMap().Release(source: 0);
+        ConnectHome(there);
+        Confirm(there);
+        foreach (var member in GetMembers(1))
+            _links.OnLinkChanged(member, isUp: false);
+        Submit(MovedKey);
+        _links.Outbox.Clear();
+
+        _links.OnTick(250);
+        var asked = Assert.Single(_links.Outbox, message => _links.IsHome(message.To)).To;
+        var back = there.Seal([MovedShard], target: 0, epoch: 6).Release(source: 1);
+        RespondFromHome(back.WithState(1, CellState.Removed), only: asked);
+
+        Assert.Equal(1, TakeHomeRequest().Attempt);
     }
 
     private static Reply CreateReply(Request request, ReplyStatus status) =>
@@ -269,6 +295,19 @@ public sealed class CellRoutingTests
     {
         foreach (var (index, member) in GetMembers(1).Index())
             Assert.True(_links.TryHandle(member, CreateConfiguration(index, new Placement(1, map))));
+    }
+
+    private void ConnectHome(ClusterMap map)
+    {
+        _links.LinkHome(_ => true, nowMs: 0);
+        RespondFromHome(map);
+    }
+
+    private void RespondFromHome(ClusterMap map, Member? only = null)
+    {
+        var home = CreateMap().Cells[0].Configuration.WithPlacement(new Placement(0, map));
+        foreach (var (index, member) in GetMembers(0).Index().Where(pair => only is null || pair.Item == only))
+            _links.TryHandle(member, new ConfigurationReply(index, home, new SizeLimits(100, 100), Ready: true));
     }
 
     private PendingCall Submit(Key key)
