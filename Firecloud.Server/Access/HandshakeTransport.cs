@@ -1,5 +1,7 @@
-using System.Collections.Concurrent;
 using System.IO.Pipelines;
+using System.Net;
+using Firecloud.Server.Limits;
+using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Server.Access;
 
@@ -7,19 +9,22 @@ namespace Firecloud.Server.Access;
 /// Moves a TLS handshake to dedicated threads by completing its reads there. An unauthenticated client can make a handshake
 /// expensive with a long certificate chain, and on the thread pool that work would delay all established connections.
 /// </summary>
-/// <param name="transport">The transport below TLS.</param>
-internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, IDuplexPipe
+/// <param name="context">The connection, whose current transport is the one below TLS.</param>
+/// <param name="queue">The queue in which the handshake waits for a thread.</param>
+internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQueue queue) : PipeReader, IDuplexPipe
 {
     /// <summary>The name of the threads that run handshakes.</summary>
     public const string ThreadName = "tls-handshake";
 
-    private static readonly BlockingCollection<TaskCompletionSource> Turns = StartThreads();
+    private readonly PipeReader _input = context.Transport.Input;
+    private bool _hasBegun;
 
-    private readonly PipeReader _input = transport.Input;
+    /// <summary>Gets the queue whose threads run the handshakes of all listeners of the process.</summary>
+    public static HandshakeQueue SharedQueue { get; } = StartThreads();
 
     public PipeReader Input => this;
 
-    public PipeWriter Output { get; } = transport.Output;
+    public PipeWriter Output { get; } = context.Transport.Output;
 
     /// <summary>Gets or sets a value indicating whether the handshake has ended, after which reads pass through.</summary>
     public bool IsEstablished { get; set; }
@@ -37,18 +42,17 @@ internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, ID
 
     public override void Complete(Exception? exception = null) => _input.Complete(exception);
 
-    private static BlockingCollection<TaskCompletionSource> StartThreads()
+    private static HandshakeQueue StartThreads()
     {
-        var turns = new BlockingCollection<TaskCompletionSource>();
+        var shared = new HandshakeQueue();
         for (var i = 0; i < Math.Max(1, Environment.ProcessorCount / 2); i++)
             new Thread(Run) { IsBackground = true, Name = ThreadName }.UnsafeStart();
-        return turns;
+        return shared;
 
         void Run()
         {
-            // SetResult resumes the handshake synchronously on this thread, until the handshake next awaits I/O.
-            foreach (var turn in turns.GetConsumingEnumerable())
-                turn.SetResult();
+            while (true)
+                shared.RunNext();
         }
     }
 
@@ -59,9 +63,13 @@ internal sealed class HandshakeTransport(IDuplexPipe transport) : PipeReader, ID
         if (Thread.CurrentThread.Name == ThreadName)
             return result;
         _input.AdvanceTo(result.Buffer.Start);
-        var turn = new TaskCompletionSource();
-        Turns.Add(turn, cancellationToken);
-        await turn.Task.ConfigureAwait(false);
+        var address = ConnectionLimiter.NormalizeAddress((context.RemoteEndPoint as IPEndPoint)?.Address);
+        var slot = context.Features.Get<ConnectionSlot>();
+        slot?.IsWaitingForNode = true;
+        // A client that has left must not cost a signature. Its last flight, however, may precede commands and a half-close.
+        await queue.WaitAsync(address, _hasBegun, _hasBegun ? default : context.ConnectionClosed).ConfigureAwait(false);
+        slot?.IsWaitingForNode = false;
+        _hasBegun = true;
         // Read the same bytes again on the handshake thread. This throws if the connection was aborted or timed out while queued.
         return await _input.ReadAsync(cancellationToken).ConfigureAwait(false);
     }

@@ -59,7 +59,7 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
 
     private static Task StartHandshakeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        var transport = new HandshakeTransport(context.Transport);
+        var transport = new HandshakeTransport(context, HandshakeTransport.SharedQueue);
         context.Features.Set(transport);
         context.Transport = transport;
         return next(context);

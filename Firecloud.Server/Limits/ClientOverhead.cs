@@ -24,12 +24,20 @@ internal static class ClientOverhead
     /// <summary>The capacity up to which a collection is never trimmed, in elements.</summary>
     public const int SmallCapacity = 64;
 
+    // A client can make the TLS library allocate this much by announcing a large handshake message.
+    private const int BytesPerLogin = 256 * 1024;
+
     private const int MinReadAheadBytes = 16 * 1024;
     private const int MaxReadAheadBytes = 64 * 1024;
 
     /// <summary>Returns the maximum number of clients whose connection overhead fits into half of the available memory.</summary>
     /// <param name="availableBytes">The memory that is available to the runtime, in bytes.</param>
     public static int GetMaxClients(long availableBytes) => (int)Math.Clamp(availableBytes / 2 / BytesPerClient, 1, int.MaxValue);
+
+    /// <summary>Returns the maximum number of unauthenticated connections, which may use an eighth of the memory.</summary>
+    /// <inheritdoc cref="GetMaxClients"/>
+    public static int GetMaxUnauthenticated(long availableBytes) =>
+        (int)Math.Clamp(availableBytes / 8 / BytesPerLogin, ConnectionQuota.ReservedForLogins, int.MaxValue);
 
     /// <summary>Returns the number of bytes that Kestrel may read ahead from the socket of a busy connection.</summary>
     public static long GetReadAheadBytes(RespSettings settings) =>

@@ -2,6 +2,9 @@
 // cannot displace authenticated clients. A connection occupies an unauthenticated slot from the moment that it is accepted,
 // including during the TLS handshake.
 //
+// When the unauthenticated slots are full, a new connection evicts another, so that idle connections cannot lock clients out. The
+// oldest connections are exempt, because a reconnect storm would otherwise evict every connection before it has logged in.
+//
 // Users share the authenticated slots fairly. When all are in use, a login takes a slot from the user who holds the most, unless
 // that is the user who logs in. An idle connection is preferred. If there is none, a busy one is closed, because a user could
 // otherwise protect all slots by keeping them busy.
@@ -21,8 +24,8 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 
     public IPAddress Address => address;
 
-    /// <summary>The monotonic time in milliseconds at which the connection was accepted or last logged out.</summary>
-    public long UnauthenticatedSinceMs { get; set; }
+    /// <summary>The monotonic time in milliseconds from which the login timeout runs.</summary>
+    public long LoginStartMs { get; set; }
 
     /// <summary>True if the connection has not authenticated.</summary>
     public bool IsUnauthenticated { get; set; }
@@ -36,20 +39,20 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
     /// <summary>Closes the authenticated connection, and logs the given reason.</summary>
     public Action<string> Abort { get; set; } = _ => { };
 
-    /// <summary>True while the client waits for the node to check its password.</summary>
-    public bool IsAwaitingCheck { get; private set; }
+    /// <summary>True while the client waits for the node to continue its TLS handshake or to check its password.</summary>
+    public bool IsWaitingForNode { get; set; }
 
     /// <summary>Runs a password check, during which the login timeout does not apply, because the delay is the node's.</summary>
     public async Task<T> SuspendLoginTimeoutAsync<T>(Func<Task<T>> check)
     {
-        IsAwaitingCheck = true;
+        IsWaitingForNode = true;
         try
         {
             return await check();
         }
         finally
         {
-            IsAwaitingCheck = false;
+            IsWaitingForNode = false;
         }
     }
 }
@@ -57,14 +60,18 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 /// <summary>The maximum number of connections of each kind.</summary>
 /// <param name="Clients">The limit for authenticated clients.</param>
 /// <param name="Unauthenticated">The limit for unauthenticated connections.</param>
+/// <param name="Total">The limit for both kinds together, which always leaves some slots for logins.</param>
 /// <param name="Closing">The allowance for connections that were aborted but have not finished closing.</param>
-internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Closing)
+internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Total, int Closing)
 {
     /// <summary>
     /// The maximum number of concurrent HTTP connections. The limit is low, because the HTTP server is intended for operators and
     /// monitoring rather than for applications.
     /// </summary>
     public const int MaxHttpConnections = 256;
+
+    /// <summary>The number of unauthenticated connections for which a node reserves memory and file descriptors.</summary>
+    public const int ReservedForLogins = 256;
 
     private const int MinFreeDescriptors = 16;
 
@@ -89,13 +96,11 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
                     + $"Redis protocol clients. Raise the limit to at least {descriptorsInUse + ReservedDescriptors + MinFreeDescriptors} (ulimit -n, or LimitNOFILE in systemd)."
             );
         }
-        var unauthenticated = (int)Math.Min(settings.MaxUnauthenticatedConnections, free / 4);
+        var unauthenticated = settings.MaxUnauthenticatedConnections;
         var closing = (int)Math.Min(32, free / 8);
-        return new ConnectionQuota(
-            (int)Math.Min(settings.MaxClients, free - unauthenticated - closing),
-            unauthenticated,
-            closing
-        );
+        var total = (int)Math.Min(settings.MaxClients + unauthenticated, free - closing);
+        var forLogins = (int)Math.Min(Math.Min(unauthenticated, ReservedForLogins), free / 4);
+        return new ConnectionQuota(Math.Min(settings.MaxClients, total - forLogins), unauthenticated, total, closing);
     }
 }
 
@@ -103,6 +108,9 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
 /// <param name="limits">The maximum number of connections of each kind.</param>
 internal sealed class ConnectionLimiter(ConnectionQuota limits)
 {
+    // The number of connections that an eviction examines. The limit bounds the CPU time that a flood costs per connection.
+    private const int MaxEvictionCandidates = 256;
+
     private readonly Lock _lock = new();
     private readonly List<ConnectionSlot> _unauthenticated = []; // Ordered from oldest to newest.
     private readonly Dictionary<string, HashSet<ConnectionSlot>> _slotsByUser = [];
@@ -112,8 +120,8 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     public int ClientCount => Volatile.Read(ref _clients);
 
     /// <summary>
-    /// Adds a new connection to the pool of unauthenticated connections. If the pool is full, evicts the oldest connection from
-    /// the address that has the most connections in the pool.
+    /// Adds a new connection to the pool of unauthenticated connections. If the pool is full, evicts the oldest
+    /// candidate from the address that has the most candidates.
     /// </summary>
     /// <param name="context">The new connection.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
@@ -186,15 +194,25 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     }
 
     /// <summary>
-    /// Returns the connections that are still unauthenticated and were accepted or logged out before the given monotonic time,
-    /// except those that wait for a password check.
+    /// Returns the connections whose login timeout started before the given monotonic time. Restarts the timeout of those that
+    /// wait for the node, because the delay is not the client's.
     /// </summary>
-    public IReadOnlyList<ConnectionSlot> GetUnauthenticatedBefore(long beforeMs)
+    public IReadOnlyList<ConnectionSlot> CheckLoginTimeouts(long startedBeforeMs, long nowMs)
     {
         lock (_lock)
         {
-            return [.. _unauthenticated.TakeWhile(s => s.UnauthenticatedSinceMs < beforeMs).Where(s => !s.IsAwaitingCheck)];
+            foreach (var slot in _unauthenticated.Where(slot => slot.IsWaitingForNode))
+                slot.LoginStartMs = nowMs;
+            return _unauthenticated.FindAll(slot => slot.LoginStartMs < startedBeforeMs);
         }
+    }
+
+    /// <summary>Returns the unauthenticated connections that may be evicted, which follow the oldest eighth.</summary>
+    /// <param name="connections">All unauthenticated connections of a server, from oldest to newest.</param>
+    public static List<T> GetEvictionCandidates<T>(List<T> connections)
+    {
+        var exempt = connections.Count / 8;
+        return connections.GetRange(exempt, Math.Min(connections.Count - exempt, MaxEvictionCandidates));
     }
 
     /// <summary>
@@ -230,11 +248,11 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     private ConnectionSlot? AddUnauthenticated(ConnectionSlot slot, long nowMs)
     {
         slot.IsUnauthenticated = true;
-        slot.UnauthenticatedSinceMs = nowMs;
+        slot.LoginStartMs = nowMs;
         _unauthenticated.Add(slot);
-        if (_unauthenticated.Count <= limits.Unauthenticated)
+        if (_unauthenticated.Count <= Math.Min(limits.Unauthenticated, limits.Total - _clients))
             return null;
-        var evicted = _unauthenticated.GroupBy(s => s.Address).MaxBy(g => g.Count())!.First();
+        var evicted = GetEvictionCandidates(_unauthenticated).GroupBy(s => s.Address).MaxBy(g => g.Count())!.First();
         _unauthenticated.Remove(evicted);
         return evicted;
     }

@@ -145,17 +145,25 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     // Otherwise, the user with the most connections loses one, an idle one if possible. Addresses are ranked by the total age of
     // their connections, so that a few new connections outlast both many connections from one address and single connections
     // from many addresses. Among requests in progress, the newest is aborted, because it loses the least work.
-    private HttpConnection? SelectForEviction() =>
-        _connections
+    private HttpConnection? SelectForEviction()
+    {
+        var largest = _connections
             .GroupBy(c => c.UserName)
             .Where(user => user.Any(c => !c.IsWriting))
             .MaxBy(user =>
                 user.Key is not null ? user.Count()
                 : user.Count() >= _newcomerSlots ? int.MaxValue
                 : 0
-            )
-            ?.Where(c => !c.IsWriting)
+            );
+        if (largest is null)
+            return null;
+        var candidates = largest.Where(c => !c.IsWriting).ToList();
+        // A reconnect storm would otherwise evict every connection before its first request.
+        if (largest.Key is null)
+            candidates = ConnectionLimiter.GetEvictionCandidates(candidates);
+        return candidates
             .GroupBy(c => (c.IsBusy, c.Address))
             .MaxBy(group => (!group.Key.IsBusy, group.Sum(c => _clock - c.LastUsed)))!
             .MinBy(c => c.IsBusy ? -c.LastUsed : c.LastUsed);
+    }
 }

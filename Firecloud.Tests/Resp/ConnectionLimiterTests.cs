@@ -1,4 +1,4 @@
-// Verifies that users share the Redis protocol server's connection limit fairly.
+// Verifies that users share the Redis protocol server's connection limit fairly, and that logins make progress at the limit.
 using Firecloud.Server.Limits;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class ConnectionLimiterTests
 {
-    private readonly ConnectionLimiter _limiter = new(new ConnectionQuota(4, 8, 0));
+    private readonly ConnectionLimiter _limiter = new(new ConnectionQuota(Clients: 4, Unauthenticated: 8, Total: 10, Closing: 0));
 
     [Fact]
     public void Login_at_the_connection_limit_evicts_the_least_active_connection_of_the_user_with_the_most_connections()
@@ -45,6 +45,54 @@ public sealed class ConnectionLimiterTests
             Assert.True(_limiter.TryLogIn(LogIn("first", default), "second", out _));
         Assert.False(_limiter.TryLogIn(Accept(), "second", out _));
         Assert.True(_limiter.TryLogIn(Accept(), "first", out _));
+    }
+
+    [Theory]
+    [InlineData(8, 1)]
+    [InlineData(1000, 125)]
+    public void Storm_evicts_neither_the_oldest_nor_the_newest_unauthenticated_connections(int limit, int exempt)
+    {
+        var limiter = new ConnectionLimiter(new ConnectionQuota(Clients: 1, limit, Total: limit + 1, Closing: 0));
+        var accepted = new List<ConnectionSlot>();
+        var closed = new List<ConnectionSlot?>();
+        for (var i = 0; i < 2 * limit; i++)
+        {
+            accepted.Add(limiter.Acquire(new DefaultConnectionContext(), 0, out var evicted));
+            closed.Add(evicted);
+        }
+        Assert.Equal(accepted.GetRange(exempt, limit), closed.OfType<ConnectionSlot>());
+    }
+
+    [Fact]
+    public void Unauthenticated_connections_get_only_the_part_of_the_total_that_clients_leave()
+    {
+        for (var i = 0; i < 4; i++)
+            LogIn("user", default);
+        for (var i = 1; i <= 7; i++)
+        {
+            _limiter.Acquire(new DefaultConnectionContext(), 0, out var evicted);
+            Assert.Equal(i == 7, evicted is not null);
+        }
+    }
+
+    [Theory]
+    [InlineData(128, 256)]
+    [InlineData(4096, 2048)]
+    public void Memory_limits_unauthenticated_connections_beyond_the_reserve(long memoryMiB, int expected) =>
+        Assert.Equal(expected, ClientOverhead.GetMaxUnauthenticated(memoryMiB << 20));
+
+    [Fact]
+    public void Login_timeout_restarts_while_a_connection_waits_for_the_node()
+    {
+        var waiting = Accept();
+        var silent = Accept();
+        waiting.IsWaitingForNode = true;
+        Assert.Equal([silent], _limiter.CheckLoginTimeouts(startedBeforeMs: 1, nowMs: 20_000));
+
+        waiting.IsWaitingForNode = false;
+
+        Assert.Equal([silent], _limiter.CheckLoginTimeouts(startedBeforeMs: 20_000, nowMs: 30_000));
+        Assert.Equal([waiting, silent], _limiter.CheckLoginTimeouts(startedBeforeMs: 20_001, nowMs: 31_000));
     }
 
     private ConnectionSlot Accept() => _limiter.Acquire(new DefaultConnectionContext(), 0, out _);

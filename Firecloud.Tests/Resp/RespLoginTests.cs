@@ -191,7 +191,7 @@ public sealed class RespLoginTests
         Assert.StartsWith("-NOAUTH", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
         Assert.StartsWith("-NOAUTH", await silent.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
 
-        time.Advance(TimeSpan.FromMinutes(1));
+        time.Advance(TimeSpan.FromMinutes(2));
         Assert.Equal("+OK", await client.ExecuteAsync("AUTH", "open sesame"));
         time.Advance(TimeSpan.FromSeconds(1));
 
@@ -254,10 +254,10 @@ public sealed class RespLoginTests
                 Akka.Configuration.ConfigurationFactory.ParseString("firecloud {\nmembers = [\"a:1\"], votes = [1], node = 0\n}")
             )
             .Resp;
-        Assert.Equal(new ConnectionQuota(10_000, 256, 32), ConnectionQuota.Compute(settings, 524_288, 700));
+        Assert.Equal(new ConnectionQuota(10_000, 10_000, 20_000, 32), ConnectionQuota.Compute(settings, 524_288, 700));
         var reduced = ConnectionQuota.Compute(settings, 1024, 500);
         Assert.InRange(reduced.Clients, 100, 460);
-        Assert.True(reduced.Clients + reduced.Unauthenticated + reduced.Closing + 500 < 1024);
+        Assert.InRange(reduced.Total, reduced.Clients + 100, 1023 - 500 - reduced.Closing);
         var error = Assert.Throws<ConfigurationException>(() => ConnectionQuota.Compute(settings, 256, 250));
         Assert.Contains("ulimit -n", error.Message, StringComparison.Ordinal);
     }

@@ -105,7 +105,7 @@ public sealed class PendingLoginTests : IDisposable
         var login = client.ExecuteAsync("AUTH", "app", Chosen);
         await Polling.UntilAsync(() => _checks.WaitingCount == 1);
 
-        time.Advance(TimeSpan.FromMinutes(1));
+        time.Advance(TimeSpan.FromMinutes(2));
         time.Advance(TimeSpan.FromSeconds(1));
         Assert.Null(await silent.ReadAsync());
         UnblockQueue();

@@ -6,8 +6,12 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Connections;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
@@ -106,7 +110,7 @@ public sealed class TlsListenerTests
     public async Task HandshakeTransport_uses_a_handshake_thread_only_until_the_session_is_established()
     {
         var pipe = new Pipe();
-        var transport = new HandshakeTransport(new DuplexPipe(pipe.Reader, pipe.Writer));
+        var transport = new HandshakeTransport(CreateConnection(pipe), HandshakeTransport.SharedQueue);
         // A read occasionally completes synchronously on the calling thread, so repeat it until it runs on the handshake thread.
         var threads = new List<string?>();
         while (threads.Count < 10_000 && !threads.Contains(HandshakeTransport.ThreadName))
@@ -124,6 +128,104 @@ public sealed class TlsListenerTests
             return thread;
         }
     }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task HandshakeTransport_drops_the_waiting_flight_of_a_closed_connection_only_if_it_is_the_first(bool isFirst)
+    {
+        using var closed = new CancellationTokenSource();
+        var pipe = new Pipe();
+        var queue = new HandshakeQueue();
+        await using var connection = CreateConnection(pipe);
+        var slot = new ConnectionSlot(connection, IPAddress.Loopback);
+        connection.ConnectionClosed = closed.Token;
+        connection.Features.Set(slot);
+        var transport = new HandshakeTransport(connection, queue);
+        await pipe.Writer.WriteAsync(new byte[1]);
+        var read = transport.ReadAsync();
+        Assert.True(slot.IsWaitingForNode);
+        if (!isFirst)
+        {
+            queue.RunNext();
+            transport.AdvanceTo((await read).Buffer.Start);
+            Assert.False(slot.IsWaitingForNode);
+            read = transport.ReadAsync();
+        }
+
+        await closed.CancelAsync();
+
+        if (isFirst)
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => read.AsTask().WaitAsync(TimeSpan.FromSeconds(30)));
+        else
+        {
+            await Task.Run(queue.RunNext).WaitAsync(TimeSpan.FromSeconds(30));
+            Assert.Equal(1, (await read).Buffer.Length);
+        }
+    }
+
+    [Fact]
+    public async Task HandshakeQueue_alternates_between_the_next_address_and_a_begun_or_else_the_newest_handshake()
+    {
+        var queue = new HandshakeQueue();
+        string[] names = ["a1", "a2", "a3 begun", "a4", "b1", "a5", "a6"];
+        var waiting = names.ToDictionary(name =>
+            queue.WaitAsync(new IPAddress(name[0]), name.EndsWith("begun", StringComparison.Ordinal), CancellationToken.None)
+        );
+        foreach (var expected in (string[])["a1", "a3 begun", "b1", "a6", "a2", "a5", "a4"])
+        {
+            queue.RunNext();
+            Assert.True(waiting.Remove(await Task.WhenAny(waiting.Keys), out var served));
+            Assert.Equal(expected, served);
+        }
+    }
+
+    [Fact]
+    [Trait("Category", "Extended")]
+    public async Task Reconnect_storm_logs_in_every_client_at_its_first_attempt()
+    {
+        using var pki = new TestPki();
+        var (password, hash) = PasswordHash.Generate();
+        var settings = $$"""
+            {{pki.GetSettings(pki.IssueServer(), requiresClientCertificate: false)}}
+            firecloud.resp.listen = "127.0.0.1:0"
+            firecloud.security.users = ["default {{hash}} write"]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        var port = (await cluster.StartRespServerAsync(0)).Address.Port;
+
+        // No client logs in before all have connected.
+        var clients = await Task.WhenAll(Enumerable.Range(0, 800).Select(_ => pki.ConnectAsync(port)));
+
+        foreach (var client in clients)
+        {
+            Assert.Equal("+OK", await client.ExecuteAsync("AUTH", password));
+            await client.DisposeAsync();
+        }
+    }
+
+    [Fact]
+    public async Task Login_timeout_closes_a_connection_that_stalls_in_its_handshake()
+    {
+        using var pki = new TestPki();
+        var time = new FakeTimeProvider();
+        await using var cluster = await StartAsync(pki, isMutual: false);
+        await using var server = await RespServer.StartAsync(cluster.System(0), cluster.Node(0), time: time);
+        using var stalled = new Socket(SocketType.Stream, ProtocolType.Tcp);
+        await stalled.ConnectAsync(server.Address);
+        await stalled.SendAsync(new byte[] { 22 });
+
+        await Polling.UntilAsync(() =>
+        {
+            time.Advance(TimeSpan.FromMinutes(1));
+            return stalled.Poll(0, SelectMode.SelectRead);
+        });
+
+        Assert.Equal(0, stalled.Available);
+    }
+
+    private static DefaultConnectionContext CreateConnection(Pipe pipe) =>
+        new() { Transport = new DuplexPipe(pipe.Reader, pipe.Writer) };
 
     private Task<InProcessCluster> StartAsync(TestPki pki, bool isMutual) =>
         _rejections.StartNodeAsync(

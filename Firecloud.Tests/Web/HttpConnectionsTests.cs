@@ -47,7 +47,16 @@ public sealed class HttpConnectionsTests
     {
         _ = Enumerable.Range(0, 200).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
         var sockets = Enumerable.Range(0, 57).Select(_ => Connect(1)).ToArray();
-        Assert.Equal([sockets[0]], _evicted);
+        Assert.Contains(Assert.Single(_evicted), sockets);
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(10_000)]
+    public void Storm_does_not_evict_the_oldest_unauthenticated_connections(int addresses)
+    {
+        var storm = Enumerable.Range(0, 1000).Select(i => Connect(i % addresses)).ToArray();
+        Assert.Equal(storm[(Capacity / 8)..^(Capacity * 7 / 8)], _evicted);
     }
 
     [Fact]

@@ -42,6 +42,7 @@ internal static class RespHost
             .WebHost.UseKestrelCore()
             .UseSockets(sockets =>
             {
+                sockets.Backlog = EventLoopTransport.Backlog;
                 sockets.UnsafePreferInlineScheduling = true;
                 sockets.WaitForDataBeforeAllocatingBuffer = false;
                 sockets.MaxReadBufferSize = readAheadBytes;
@@ -57,7 +58,7 @@ internal static class RespHost
             {
                 options.AddServerHeader = false;
                 // The limit includes connections that are being closed, because each of them still holds a file descriptor.
-                options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
+                options.Limits.MaxConcurrentConnections = limits.Total + limits.Closing;
                 foreach (var (index, address) in addresses.Index())
                 {
                     options.Listen(address, listen =>

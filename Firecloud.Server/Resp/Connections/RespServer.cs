@@ -127,8 +127,10 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             OpenFiles.GetLimit(),
             OpenFiles.CountOpen() + OpenFiles.StoreLimit + ConnectionQuota.MaxHttpConnections
         );
-        var fitting = ClientOverhead.GetMaxClients(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
-        return quota with { Clients = Math.Min(quota.Clients, fitting) };
+        var memoryBytes = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+        var clients = Math.Min(quota.Clients, ClientOverhead.GetMaxClients(memoryBytes));
+        var unauthenticated = Math.Min(quota.Unauthenticated, ClientOverhead.GetMaxUnauthenticated(memoryBytes));
+        return new ConnectionQuota(clients, unauthenticated, Math.Min(quota.Total, clients + unauthenticated), quota.Closing);
     }
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
@@ -434,8 +436,9 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         // Close only the connections that had timed out at the previous check, at least one interval ago. After a process
         // pause, this leaves time to read the commands that arrived during the pause.
         ScheduleTimeoutCheck();
-        var checkMs = Interlocked.Exchange(ref _lastTimeoutCheckMs, Time.MonotonicMs());
-        foreach (var slot in Limiter.GetUnauthenticatedBefore(checkMs - Settings.LoginTimeoutMs))
+        var nowMs = Time.MonotonicMs();
+        var checkMs = Interlocked.Exchange(ref _lastTimeoutCheckMs, nowMs);
+        foreach (var slot in Limiter.CheckLoginTimeouts(checkMs - Settings.LoginTimeoutMs, nowMs))
             CloseUnauthenticated(
                 slot,
                 $"the client did not log in within {Settings.LoginTimeoutMs} ms (firecloud.advanced.resp.login-timeout)"
@@ -465,8 +468,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
         {
-            var timeout = TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs);
-            new TlsListener(tls, timeout, text => Warnings.LogWarning(310, text)).AddTo(listen);
+            // The login timeout ends a slow handshake first. Kestrel's timeout would include the wait for a handshake thread.
+            new TlsListener(tls, TimeSpan.FromHours(1), text => Warnings.LogWarning(310, text)).AddTo(listen);
             listen.Use(next => context => TlsTransport.RunAsync(context, next));
         }
         listen.Run(context => ServeAsync(context, mode));

@@ -10,13 +10,19 @@ namespace Firecloud.Server.Resp.Sockets;
 /// <param name="readAheadBytes">The number of unexamined input bytes at which a connection stops reading from its socket.</param>
 internal sealed class EventLoopTransport(long readAheadBytes) : IConnectionListenerFactory
 {
+    /// <summary>
+    /// The number of connections that the kernel may queue, which it lowers to its own limit. A client whose connection does not
+    /// fit waits for seconds before it retransmits.
+    /// </summary>
+    public const int Backlog = ushort.MaxValue;
+
     /// <inheritdoc/>
     public ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
     {
         var socket = SocketTransportOptions.CreateDefaultBoundListenSocket(endpoint);
         try
         {
-            socket.Listen(new SocketTransportOptions().Backlog);
+            socket.Listen(Backlog);
             return new(new Listener(socket, readAheadBytes));
         }
         catch
