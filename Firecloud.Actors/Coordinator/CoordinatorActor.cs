@@ -62,7 +62,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly Firecloud.Protocol.Coordinators.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
-    private readonly LoadControl _load = new(Context.System);
+    private readonly LoadControl _load;
     private readonly RequestAuthorizer _authorizer;
     private readonly CoordinatorTelemetry _telemetry;
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
@@ -86,6 +86,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch);
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
+        _load = new LoadControl(Context.System, node.Contention);
         var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _load.Pacer };
         var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
@@ -208,7 +209,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 _coordinator.OnHandOvers(batch);
                 break;
             case ActivityReport activity:
-                _load.Pacer.OnReport(activity.PrincipalIds);
+                _node.Contention.OnReport(activity.PrincipalIds, _node.Time.MonotonicMs());
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -441,8 +442,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests;
         if (isIdle)
             _ticker.IsBusy = false;
-        if (_load.TakeActivityReport(_node.LargeValues) is { } report)
-            SendToOtherCoordinators(_node.Encode(report));
+        if (_node.Contention.TakeReport(now) is { } principalIds)
+            SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < AnnounceIntervalMs)
             return;
         _lastAnnounceMs = now;

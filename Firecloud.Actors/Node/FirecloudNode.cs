@@ -136,6 +136,9 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <inheritdoc cref="NodeContext.Limits"/>
     internal SizeLimits Limits => _context.Limits;
 
+    /// <inheritdoc cref="NodeContext.Contention"/>
+    internal Contention Contention => _context.Contention;
+
     /// <summary>Gets the sizes of the large values in the local store.</summary>
     internal LargeValueSizes LargeValues => _context.LargeValues;
 

@@ -33,6 +33,7 @@ internal sealed class HealthSampler(NodeContext node, PeerDirectory peers, int i
             IsDiskStalled = node.Syncs.IsStalled || node.Reads.IsStalled,
             ClockSkewMs = node.ClockSkewMs,
         };
+        node.Contention.OnTimerSample(sample.PauseMs, nowMs);
         _lastMs = nowMs;
         _collectionTime = collectionTime;
         _processorTime = processorTime;

@@ -84,6 +84,8 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
 
     public LargeValueSizes LargeValues { get; } = new();
 
+    public Contention Contention { get; } = new();
+
     public TimeProvider Time => time;
 
     public ClusterClock Clock { get; } = new(maxClockSkewMs, Rules.Protocol);
@@ -203,6 +205,9 @@ internal sealed class NodeContext
     /// Gets the sizes of the large values in the local store, which are used to estimate request costs for throttling.
     /// </summary>
     public LargeValueSizes LargeValues => _shared.LargeValues;
+
+    /// <summary>Gets the signal that paces the heavy work of the node's users.</summary>
+    public Contention Contention => _shared.Contention;
 
     /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
     public INodeTestHooks? TestHooks { get; init; }

@@ -52,7 +52,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private const int MinCancellationBytes = 16 << 20;
 
     private readonly IActorRef _self = Context.Self;
-    private readonly Flow _flow = new("(page collector)");
+    private readonly Flow _flow = new("(page collector)", isUser: false);
     private readonly Scan _frequentScan = new(minGarbage: 256, intervalMs: 1000);
     private readonly Scan _fullScan = new(minGarbage: 1, intervalMs: 30_000);
     private readonly Limiter _queries = new(2);

@@ -28,7 +28,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private const int PageSize = 1024;
     private const int PageTimeoutMs = 5000;
 
-    private readonly Flow _flow = new("(slot cleaner)");
+    private readonly Flow _flow = new("(slot cleaner)", isUser: false);
 
     // The highest commit slot version seen in each shard by any cleanup pass. Versions only increase, so a slot at or below this
     // version has not changed since that pass. Idle slots are thus detected without keeping state for each slot.

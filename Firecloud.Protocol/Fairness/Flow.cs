@@ -11,16 +11,17 @@ namespace Firecloud.Protocol.Fairness;
 /// <param name="principal">
 /// The name to which the work is charged: a user, a named client, or a network address before the client has logged in.
 /// </param>
-internal sealed class Flow(string principal)
+/// <param name="isUser">False for the background work of a node, for which no client waits.</param>
+internal sealed class Flow(string principal, bool isUser = true)
 {
     /// <summary>The flow to which a node charges its internal work, such as a membership change.</summary>
-    public static readonly Flow Internal = new("(internal)");
+    public static readonly Flow Internal = new("(internal)", isUser: false);
 
     /// <summary>
     /// The flow that is charged when watches read changed keys. It is separate from the internal flow, because clients control
     /// this load.
     /// </summary>
-    public static readonly Flow Watches = new("(watches)");
+    public static readonly Flow Watches = new("(watches)", isUser: false);
 
     /// <summary>The flow that is charged for requests from the application in the same process.</summary>
     public static readonly Flow Local = new("(local)");
@@ -30,6 +31,8 @@ internal sealed class Flow(string principal)
     private volatile bool _isClosed;
 
     public string Principal => principal;
+
+    public bool IsUser => isUser;
 
     /// <summary>Gets a hash of <see cref="Principal"/>, which is the same on every member.</summary>
     public ulong PrincipalId { get; } = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(principal.AsSpan()));

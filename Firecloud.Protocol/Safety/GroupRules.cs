@@ -15,6 +15,8 @@ internal class GroupRules
     /// </summary>
     public virtual bool IsGuessRight(in OperationResult guess, in OperationResult read) =>
         guess.Version == read.Version
+        && (guess.ExpiresAt, guess.LeaseMs, guess.ValueKind) == (read.ExpiresAt, read.LeaseMs, read.ValueKind)
+        && guess.Value.AsSpan().SequenceEqual(read.Value)
         && (guess.Chosen.IsNone || read.LastDeletion <= guess.Chosen)
         && Math.Abs(guess.OwnerWallMs - read.OwnerWallMs) <= MaxGuessAgeMs;
 

@@ -261,6 +261,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
         }
         _result = transaction.Result;
+        if (_result is { Kind: ResultKind.Done })
+            Workspace.RememberUndeclaredKeys();
         if (_result is null)
             _pipelines.ForEach(pipeline => pipeline.IsSplit = pipeline.MaySplit);
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.

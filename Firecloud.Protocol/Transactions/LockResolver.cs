@@ -86,7 +86,7 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
     {
         public (ushort Tag, int Cell) Id => (tag, cell);
 
-        public Flow Flow { get; } = new($"(transactions {tag})");
+        public Flow Flow { get; } = new($"(transactions {tag})", isUser: false);
 
         // The locked keys of each transaction attempt whose outcome is being determined. The dictionary key includes the commit
         // slot version, because a client could specify a different version in each lock of the same attempt.

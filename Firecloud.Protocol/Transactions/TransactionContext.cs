@@ -57,6 +57,9 @@ internal sealed class TransactionContext(
     /// <summary>Gets the cache of B-tree pages, or null if there is none.</summary>
     public IPageCache? Pages { get; init; }
 
+    /// <summary>Gets the source of guesses for undeclared keys, or null if such keys are guessed to be absent.</summary>
+    public GuessCache? Guesses { get; init; }
+
     public long NowMs => getNowMs();
 
     public SizeLimits Limits => getLimits();

@@ -113,16 +113,16 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
 
     /// <summary>
-    /// Adds an undeclared key. Its state is assumed to match an unlocked read. If that read failed, the key is assumed absent.
+    /// Adds an undeclared key. Its state is assumed to match an unlocked read, or else the latest state that this node has seen.
     /// </summary>
     public void Guess(Key key, in OperationResult hint)
     {
-        var entry = new Entry(key) { NeedsValue = true, Part = _part };
+        var entry = new Entry(key) { NeedsValue = true, Part = _part, IsUndeclared = true };
         _entries[key] = entry;
-        var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
-        var state = isValid ? Filter(key, hint) : default;
         var absent = OperationResult.Applied with { OwnerWallMs = _wallMs, ClockUncertaintyMs = _clockUncertaintyMs };
-        entry.Reset(isValid && ReadFailure is null ? state : absent);
+        var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+        var state = Filter(key, isValid ? hint : context.Guesses?.Guess(key, absent) ?? absent);
+        entry.Reset(ReadFailure is null ? state : absent);
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
 
@@ -301,6 +301,16 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         HasWrites = false;
     }
 
+    /// <summary>Passes the undeclared keys to the <see cref="GuessCache"/>, after the transaction has committed.</summary>
+    internal void RememberUndeclaredKeys()
+    {
+        foreach (var entry in _entries.Values)
+        {
+            if (entry.IsUndeclared)
+                context.Guesses?.Remember(entry);
+        }
+    }
+
     internal void AcquireGuesses(Transaction transaction) => _guesses.ForEach(guess => transaction.Acquire(guess.Entry));
 
     /// <summary>
@@ -434,6 +444,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private sealed class Entry(Key key) : TransactionKey(key, mayWrite: false)
     {
         public int ReadBytes { get; set; }
+
+        public bool IsUndeclared { get; init; }
 
         // The sequence number of the last command that wrote the key.
         public int LastWriter { get; set; }

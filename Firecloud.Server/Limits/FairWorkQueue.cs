@@ -1,15 +1,19 @@
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Limits;
 
 /// <summary>
-/// Runs the expensive work of all clients on a dedicated thread. Each work item is a turn, and principals share the turns fairly.
-/// The thread pauses for as long as it has worked, so that it uses at most half of a core. The class is thread-safe.
+/// Runs the expensive work of all clients on dedicated threads. Each work item is a turn, and principals share the turns fairly.
+/// While a turn delays another user or the node, the threads pause for as long as they have worked. The class is thread-safe.
 /// </summary>
-/// <remarks>A turn cannot be preempted, so a second thread serves the other principals during a long turn.</remarks>
-internal sealed class FairWorkQueue : IDisposable
+/// <param name="contention">The signal that decides whether the threads pause.</param>
+/// <param name="time">The clock of that signal.</param>
+/// <remarks>A turn cannot be preempted, so there is one more thread than any principal may use.</remarks>
+internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : IDisposable
 {
     /// <summary>
     /// The maximum pause after one work item. The cap is low, because an item's measured duration includes any time for which the
@@ -17,50 +21,53 @@ internal sealed class FairWorkQueue : IDisposable
     /// </summary>
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
+    // Without pauses, a request can wait for one time slice of every busy connection. Each of them therefore extends the time for
+    // which another user's request causes pauses.
+    private const int ExtensionMsPerFlow = 10;
+    private const int MaxCountedFlows = 200;
+
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(1);
 
+    [ThreadStatic]
+    private static FairWorkQueue? _current;
+
     private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the threads wait.
-    private readonly Worker _first = new();
-    private readonly Worker _second = new();
+    private readonly Dictionary<string, int> _runningByPrincipal = [];
+    private readonly HashSet<Flow> _recentFlows = []; // The flows that have had a turn since the last sweep.
+    private int _busyFlowCount;
+    private int _threadCount;
+    private int _runningCount;
+    private TimeSpan _owedPause;
+    private long _resumeAt;
     private long _sweptAt;
     private bool _isDisposed;
 
-    public FairWorkQueue() => Start(_first, _second);
+    /// <summary>Gets the number of threads that one principal may use. One processor remains for the rest of the node.</summary>
+    public int Parallelism { get; init; } = Math.Max(1, Environment.ProcessorCount - 1);
 
     /// <summary>Gets a value indicating whether the caller runs on one of the queue's threads.</summary>
-    public bool IsCurrentThread => Thread.CurrentThread == _first.Thread || Thread.CurrentThread == _second.Thread;
+    public bool IsCurrentThread => _current == this;
 
     /// <summary>Gets the number of queued work items.</summary>
     public int Count => _turns.Count;
 
+    /// <summary>Gets the total length of the pauses so far.</summary>
+    public TimeSpan PausedTime { get; private set; }
+
     /// <summary>
-    /// Returns an awaitable that resumes the caller on the queue's thread. The caller's turn on that thread lasts until its next
-    /// await, which should be within a few milliseconds. The result is true if the turn was granted, or false if it was dropped.
+    /// Returns an awaitable that resumes the caller on one of the queue's threads. The caller's turn lasts until its next await,
+    /// which should be within a few milliseconds. The result is true if the turn was granted, or false if it was dropped.
     /// </summary>
     /// <param name="flow">The flow that is charged. Its turns are dropped when it is closed.</param>
     /// <param name="cost">The processor time for which the flow is charged.</param>
-    /// <param name="spentElsewhere">The part of the cost that was spent on other threads. The queue pauses for it too.</param>
+    /// <param name="spentElsewhere">The part of the cost that was spent on other threads. A pause covers it too.</param>
     /// <param name="isObsolete">Returns true if the turn should be dropped. Null if only closing the flow drops it.</param>
     public Turn TakeTurn(Flow flow, TimeSpan cost, TimeSpan spentElsewhere = default, Func<bool>? isObsolete = null) =>
         new(this, flow, cost, spentElsewhere, isObsolete);
 
-    /// <summary>
-    /// Marks the current work item as long, so that the other worker thread serves other principals in the meantime. Has no
-    /// effect outside the queue's threads.
-    /// </summary>
-    public void MarkTurnAsLong()
-    {
-        if (!IsCurrentThread)
-            return;
-        lock (_turns)
-        {
-            (Thread.CurrentThread == _first.Thread ? _first : _second).IsLong = true;
-            if (_second.Thread is null)
-                Start(_second, _first);
-            Monitor.PulseAll(_turns);
-        }
-    }
+    /// <summary>Records a client's request, which the work of other principals must not delay.</summary>
+    public void OnRequest(Flow flow) => contention.OnRequest(flow, time.MonotonicMs());
 
     /// <summary>Cancels all queued work, rejects new work, and stops the worker threads.</summary>
     public void Dispose()
@@ -73,7 +80,7 @@ internal sealed class FairWorkQueue : IDisposable
         }
     }
 
-    private void Enqueue(Turn turn, Flow flow, TimeSpan cost)
+    private void Enqueue(Turn turn, TimeSpan cost)
     {
         lock (_turns)
         {
@@ -82,77 +89,105 @@ internal sealed class FairWorkQueue : IDisposable
                 turn.Drop();
                 return;
             }
-            _turns.Enqueue(flow, turn, Math.Max(1, cost.Ticks));
-            // Wake a thread only if both are idle or one runs long work. Otherwise, the busy thread takes this item next.
-            if (_first.IsLong || _second.IsLong)
-                Monitor.PulseAll(_turns);
-            else if (_first.Principal is null && _second.Principal is null)
-                Monitor.Pulse(_turns);
+            _turns.Enqueue(turn.Flow, turn, Math.Max(1, cost.Ticks));
+            if (_runningByPrincipal.GetValueOrDefault(turn.Flow.Principal) < Parallelism)
+                WakeThread();
         }
     }
 
-    private void Start(Worker worker, Worker other)
+    private void WakeThread()
     {
-        worker.Thread = new Thread(() => Run(worker, other)) { IsBackground = true, Name = "firecloud-work" };
-        worker.Thread.UnsafeStart();
-    }
-
-    private void Run(Worker worker, Worker other)
-    {
-        var pause = TimeSpan.Zero;
-        while (WaitForTurn(worker, other) is { } turn)
+        if (_runningCount < _threadCount)
         {
-            pause += turn.Run();
-            if (pause < MinPause)
-                continue;
-            Pause(pause < MaxPause ? pause : MaxPause);
-            pause = TimeSpan.Zero;
+            Monitor.Pulse(_turns);
         }
-    }
-
-    // Blocks only the worker thread. New work does not end the pause, but disposing the queue does.
-    private void Pause(TimeSpan duration)
-    {
-        var startedAt = Stopwatch.GetTimestamp();
-        lock (_turns)
+        else if (_threadCount <= Parallelism)
         {
-            while (!_isDisposed && duration - Stopwatch.GetElapsedTime(startedAt) is { Ticks: > 0 } remaining)
-                Monitor.Wait(_turns, (int)Math.Ceiling(remaining.TotalMilliseconds));
+            _threadCount++;
+            new Thread(Run) { IsBackground = true, Name = "firecloud-work" }.UnsafeStart();
         }
     }
 
-    private Turn? WaitForTurn(Worker worker, Worker other)
+    private void Run()
+    {
+        _current = this;
+        while (WaitForTurn() is { } turn)
+            EndTurn(turn.Flow, turn.Run());
+    }
+
+    private Turn? WaitForTurn()
     {
         lock (_turns)
         {
-            worker.Principal = null;
-            worker.IsLong = false;
-            if (Stopwatch.GetElapsedTime(_sweptAt) > SweepInterval)
-            {
-                _sweptAt = Stopwatch.GetTimestamp();
-                _turns.RemoveAll(turn => turn.IsObsolete).ForEach(turn => turn.Drop());
-            }
+            SweepIfDue();
             while (!_isDisposed)
             {
-                if ((other.Principal is null || other.IsLong) && _turns.TryDequeue(out var turn, other.Principal))
-                {
-                    worker.Principal = turn.Principal;
+                // New work does not end a pause, but disposing the queue does.
+                var pause = Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), _resumeAt);
+                if (pause > TimeSpan.Zero)
+                    Monitor.Wait(_turns, (int)Math.Ceiling(pause.TotalMilliseconds));
+                else if (TryStartTurn() is { } turn)
                     return turn;
-                }
-                Monitor.Wait(_turns);
+                else
+                    Monitor.Wait(_turns);
             }
             return null;
         }
     }
 
-    private sealed class Worker
+    private Turn? TryStartTurn()
     {
-        public Thread? Thread { get; set; }
+        if (!_turns.TryDequeue(out var turn, FindSaturatedPrincipal()))
+            return null;
+        CollectionsMarshal.GetValueRefOrAddDefault(_runningByPrincipal, turn.Flow.Principal, out _)++;
+        _runningCount++;
+        if (_turns.PrincipalCount > 1 || (_turns.Count > 0 && _turns.Peek().Flow.Principal != FindSaturatedPrincipal()))
+            WakeThread();
+        return turn;
+    }
 
-        // The principal whose work this thread is running or pausing after, or null if the thread is idle.
-        public string? Principal { get; set; }
+    private string? FindSaturatedPrincipal()
+    {
+        foreach (var (principal, count) in _runningByPrincipal)
+        {
+            if (count >= Parallelism)
+                return principal;
+        }
+        return null;
+    }
 
-        public bool IsLong { get; set; }
+    private void EndTurn(Flow flow, TimeSpan worked)
+    {
+        lock (_turns)
+        {
+            _runningCount--;
+            if (--_runningByPrincipal[flow.Principal] == 0)
+                _runningByPrincipal.Remove(flow.Principal);
+            if (_recentFlows.Count < MaxCountedFlows)
+                _recentFlows.Add(flow);
+            if (contention.MustYield(flow, time.MonotonicMs(), _busyFlowCount * ExtensionMsPerFlow))
+                Pause(worked / Parallelism);
+        }
+    }
+
+    private void Pause(TimeSpan duration)
+    {
+        _owedPause += duration < MaxPause ? duration : MaxPause;
+        if (_owedPause < MinPause)
+            return;
+        _resumeAt = Math.Max(_resumeAt, Stopwatch.GetTimestamp()) + (long)(_owedPause.TotalSeconds * Stopwatch.Frequency);
+        PausedTime += _owedPause;
+        _owedPause = TimeSpan.Zero;
+    }
+
+    private void SweepIfDue()
+    {
+        if (Stopwatch.GetElapsedTime(_sweptAt) <= SweepInterval)
+            return;
+        _sweptAt = Stopwatch.GetTimestamp();
+        _turns.RemoveAll(turn => turn.IsObsolete).ForEach(turn => turn.Drop());
+        _busyFlowCount = Math.Min(_recentFlows.Count + _turns.Count, MaxCountedFlows);
+        _recentFlows.Clear();
     }
 
     /// <summary>The awaitable that <see cref="TakeTurn"/> returns. It must be awaited exactly once.</summary>
@@ -164,7 +199,7 @@ internal sealed class FairWorkQueue : IDisposable
 
         public bool IsCompleted => _isGranted;
 
-        internal string Principal => flow.Principal;
+        internal Flow Flow => flow;
 
         internal bool IsObsolete => flow.IsClosed || isObsolete?.Invoke() == true;
 
@@ -175,12 +210,12 @@ internal sealed class FairWorkQueue : IDisposable
         public void OnCompleted(Action continuation)
         {
             _continuation = continuation;
-            queue.Enqueue(this, flow, cost);
+            queue.Enqueue(this, cost);
         }
 
         internal void Drop() => ThreadPool.QueueUserWorkItem(static resume => resume(), TakeContinuation(), preferLocal: false);
 
-        // Runs the work item, and returns its duration, which determines how long the queue then pauses.
+        // Runs the work item, and returns its duration, which determines the length of a pause.
         internal TimeSpan Run()
         {
             var startedAt = Stopwatch.GetTimestamp();

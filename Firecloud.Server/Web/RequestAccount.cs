@@ -43,6 +43,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
         var connection = context.Features.GetRequiredFeature<HttpConnection>();
         var client = new ClientAccount(budget, connection.Address, user.Name) { Terminated = context.RequestAborted };
         client.Flow.Backpressure = connection.Backpressure;
+        budget.Work.OnRequest(client.Flow);
         var account = new RequestAccount(client, connections, connection);
         context.Features.Set(account);
         await using var registration = context.RequestAborted.Register(static flow => ((Flow)flow!).Close(), client.Flow);

@@ -43,6 +43,7 @@ internal sealed class WebServer : IAsyncDisposable
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
+        Work = new FairWorkQueue(node.Contention, system.Time());
         var budget = new ClientBudget(Work, new MemoryLimit(Memory.Capacity), Memory, timeout, system.Time());
         var warnings = new ClientWarnings(Logging.GetLogger(system, "http"), system.Time());
         var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, text => warnings.LogWarning(310, text));
@@ -86,7 +87,7 @@ internal sealed class WebServer : IAsyncDisposable
     public FairSemaphore Memory { get; }
 
     /// <summary>Gets the queue in which large collections are encoded and large transactions are parsed.</summary>
-    public FairWorkQueue Work { get; } = new();
+    public FairWorkQueue Work { get; }
 
     /// <summary>Gets all routes of the server.</summary>
     public IEnumerable<RouteEndpoint> Routes =>

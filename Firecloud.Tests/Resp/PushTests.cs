@@ -149,7 +149,7 @@ public sealed class PushTests
     [Fact]
     public async Task UserFeed_reports_a_gap_to_its_subscribers_when_it_falls_behind()
     {
-        using var work = new FairWorkQueue();
+        using var work = new FairWorkQueue(new(), TimeProvider.System);
         using var subscriber = new BlockedSubscriber();
         var feed = new UserFeed(work, "ann");
         var group = new SubscriberGroup("", feed) { Subscribers = [subscriber] };

@@ -15,7 +15,7 @@ public sealed class RespFairnessTests
     [Fact]
     public async Task FairWorkQueue_alternates_principals_and_drops_closed_flows()
     {
-        using var work = new FairWorkQueue();
+        using var work = new FairWorkQueue(new(), TimeProvider.System);
         var (order, closed) = (new List<string>(), new Flow("closed"));
         closed.Close();
         Task[] turns;
@@ -37,7 +37,7 @@ public sealed class RespFairnessTests
     [Fact]
     public async Task FairWorkQueue_serves_only_other_principals_while_one_principal_runs_a_long_work_item()
     {
-        using var work = new FairWorkQueue();
+        using var work = new FairWorkQueue(new(), TimeProvider.System);
         Task own;
         using (await OccupyAsync(work, isLong: true))
         {

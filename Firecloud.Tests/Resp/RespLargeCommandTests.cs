@@ -88,7 +88,7 @@ public sealed class RespLargeCommandTests
     [Fact]
     public void ClientAccount_carries_used_processor_time_over_to_the_next_connection_of_the_user()
     {
-        using var work = new FairWorkQueue();
+        using var work = new FairWorkQueue(new(), TimeProvider.System);
         var budget = new ClientBudget(work, new MemoryLimit(0), null!, TimeSpan.Zero, TimeProvider.System);
         var first = LogIn("greedy");
         first.ChargeStep(startedAt: 0);

@@ -18,7 +18,7 @@ internal sealed class PendingPull : PendingRequest
     private const int PullTimeoutMs = 10_000;
 
     // Record pulls have their own fair-queuing flow, so that they do not queue behind client requests to the source cell.
-    private static readonly Flow Pulls = new("(pulls)");
+    private static readonly Flow Pulls = new("(pulls)", isUser: false);
 
     private readonly RecordCall _prepare;
     private long? _waitEndMs;

@@ -354,6 +354,8 @@ internal sealed class RespConnection : IClientContext
     {
         var redirects = Session.Redirects;
         redirects?.BeginBatch(Server.Topology!, Session.LastActivityMs);
+        if (Session.User is not null)
+            Server.Work.OnRequest(Account.Flow);
         foreach (var (arguments, rejection) in _reader.Commands)
         {
             if (_closing)

@@ -16,6 +16,7 @@ namespace Firecloud.Server.Resp.Execution;
 internal sealed class GroupExecutor(ServerContext server)
 {
     private const int MaxPageCacheBytes = 64 << 20;
+    private const int MaxGuessCacheBytes = 256 << 20;
 
     private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
 
@@ -28,6 +29,7 @@ internal sealed class GroupExecutor(ServerContext server)
     )
     {
         Pages = new PageCache(AvailableMemory.GetFraction(MaxPageCacheBytes, divisor: 32)),
+        Guesses = new GuessCache(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256)),
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>

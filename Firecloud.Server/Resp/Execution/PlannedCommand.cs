@@ -75,8 +75,6 @@ internal sealed class PlannedCommand : StoreCommand
     /// <returns>Null if the operation is done. Otherwise, pass the result to <see cref="FetchAsync"/> and call again.</returns>
     public Phase? TryRun(RespRequest request, Workspace workspace, out Operation? operation)
     {
-        if (Call.IsLong)
-            Call.Server.Work.MarkTurnAsLong();
         operation = _interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
         var result = Skipped;
         var phase = operation is null ? null : workspace.TryRun(request.Key, operation, out result, mustBeShort: !Call.IsLong);

@@ -11,6 +11,8 @@ internal sealed class RespCounters
     private long _output;
     private long _evicted;
     private long _input;
+    private long _scriptCalls;
+    private long _scriptRuns;
     private long _sampledCommands;
     private long _sampledMs;
 
@@ -43,6 +45,12 @@ internal sealed class RespCounters
     /// </summary>
     public long Evicted => Interlocked.Read(ref _evicted);
 
+    /// <summary>Gets the total number of calls of EVAL and its variants.</summary>
+    public long ScriptCalls => Interlocked.Read(ref _scriptCalls);
+
+    /// <summary>Gets the total number of script runs, including those that were discarded.</summary>
+    public long ScriptRuns => Interlocked.Read(ref _scriptRuns);
+
     /// <summary>Gets the number of connections that are waiting in a blocking command.</summary>
     public int BlockedClients => Volatile.Read(ref _blockedClients);
 
@@ -69,6 +77,10 @@ internal sealed class RespCounters
     public void CountProtocolError() => Interlocked.Increment(ref _protocolErrors);
 
     public void CountOutput(long bytes) => Interlocked.Add(ref _output, bytes);
+
+    public void CountScriptCall() => Interlocked.Increment(ref _scriptCalls);
+
+    public void CountScriptRun() => Interlocked.Increment(ref _scriptRuns);
 
     public void CountEvicted() => Interlocked.Increment(ref _evicted);
 }

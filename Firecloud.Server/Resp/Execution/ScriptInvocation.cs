@@ -32,6 +32,7 @@ internal sealed class ScriptInvocation : StoreCommand
     public ScriptInvocation(CommandCall call, Script script, int keyCount)
         : base(call)
     {
+        call.Server.Counters.CountScriptCall();
         Script = script;
         _keyCount = keyCount;
         User = call.Server.GetScripts(call.Session);
@@ -92,6 +93,7 @@ internal sealed class ScriptInvocation : StoreCommand
     {
         DeadlineMs = Call.Server.Time.MonotonicMs() + TimeoutMs;
         _denials?.DiscardDeferred();
+        Call.Server.Counters.CountScriptRun();
         var run = new ScriptRun(this, workspace);
         try
         {

@@ -30,6 +30,7 @@ internal abstract class ServerContext
         StartedMs = time.MonotonicMs();
         Log = Logging.GetLogger(system, "resp");
         Warnings = new ClientWarnings(Log, time);
+        Work = new FairWorkQueue(node.Contention, system.Time());
         var output = Reservation.CreatePool(Settings.MemoryBytes / 4, time);
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), output, timeout, time);
@@ -59,7 +60,7 @@ internal abstract class ServerContext
     public FairSemaphore PublishReservations { get; }
 
     /// <summary>Gets the queue that fairly schedules the expensive work of all connections and notification delivery.</summary>
-    public FairWorkQueue Work { get; } = new();
+    public FairWorkQueue Work { get; }
 
     public UserRegistry Users { get; }
 

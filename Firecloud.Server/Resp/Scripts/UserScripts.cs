@@ -16,7 +16,7 @@ namespace Firecloud.Server.Resp.Scripts;
 internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
 {
     /// <summary>The maximum number of scripts that one user runs at the same time.</summary>
-    public const int MaxRunning = 8;
+    public static readonly int MaxRunning = Math.Max(8, Environment.ProcessorCount);
 
     private const int MaxCachedBytes = 4 << 20;
     private const int CacheEntryBytes = 256;

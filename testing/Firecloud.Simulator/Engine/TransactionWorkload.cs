@@ -233,8 +233,9 @@ internal sealed class TransactionWorkload(Simulation simulation)
             Rules = simulation.Rules,
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
             PreferredMode = simulation.Options.PreferredMode,
-            // The cache is unbounded, because its eviction order depends on hash codes and would make runs nondeterministic.
+            // The caches are unbounded, because their eviction order depends on hash codes and would make runs nondeterministic.
             Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
+            Guesses = new GuessCache(long.MaxValue),
         };
     }
 

@@ -22,6 +22,8 @@ internal static class PushCommands
         + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
+    private const long MaxEventMatchSteps = 20_000;
+
     private static readonly byte[][] EventChannels =
     [
         .. ChannelNames.KeyEventPrefixes.SelectMany(prefix => KeyEvents.Names.Select(name => prefix.Concat(name).ToArray())),
@@ -98,9 +100,17 @@ internal static class PushCommands
         var pushes = call.Client.Notifications;
         var counts = new List<int>();
         byte[][] channels = [.. call.Arguments.Skip(1)];
-        if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
+        if (pushes.ValidateCount(channels.Length, isPattern, addedForKeys: 0) is { } tooManyNames)
+            return Fail(tooManyNames);
+        string? invalid = null;
+        List<string?> prefixes = [];
+        await call.RunStepsAsync(channels.TakeWhile(_ => invalid is null), canRefuse: false, channel =>
+        {
+            invalid = ValidateSubscription(call, channel, isPattern);
+            prefixes.Add(invalid is not null || call.Session.IsSentinel ? null : GetWatchedPrefix(channel, isPattern));
+        });
+        if (invalid is not null)
             return Fail(invalid);
-        string?[] prefixes = [.. channels.Select(c => call.Session.IsSentinel ? null : GetWatchedPrefix(c, isPattern))];
         if (pushes.ValidateCount(channels.Length, isPattern, prefixes.Count(p => p is not null)) is { } tooMany)
             return Fail(tooMany);
         var error = await ApplyAsync(call, [.. prefixes.OfType<string>()], () =>
@@ -229,7 +239,14 @@ internal static class PushCommands
             return literalPrefix[ChannelNames.KeySpaces[database].Length..];
         var coversAllKeys =
             (end >= 0 && Array.Exists(ChannelNames.KeySpaces, prefix => prefix.AsSpan().StartsWith(literalPrefix)))
-            || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
+            || (isPattern ? MayMatchEventChannel(channel) : EventChannels.Contains(channel, BytesComparer.Instance));
         return coversAllKeys ? [] : null;
+    }
+
+    // A pattern that is expensive to match is treated like *, which costs its subscriber only a needless watch.
+    private static bool MayMatchEventChannel(byte[] pattern)
+    {
+        var budget = MaxEventMatchSteps;
+        return Array.Exists(EventChannels, name => Glob.Matches(pattern, name, ref budget) || budget < 0);
     }
 }

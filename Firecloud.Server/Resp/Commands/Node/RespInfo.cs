@@ -85,6 +85,8 @@ internal static class RespInfo
             or "blocked_clients"
             or "evicted_clients"
             or "pubsub_channels"
+            or "script_calls"
+            or "script_runs"
             or "protocol_errors"
             or "requests_accepted" => 0,
             _ => value,
@@ -121,6 +123,8 @@ internal static class RespInfo
                 ("pubsub_channels", server.Channels.Channels.Count),
                 ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
                 ("protocol_errors", server.Counters.ProtocolErrors),
+                ("script_calls", server.Counters.ScriptCalls),
+                ("script_runs", server.Counters.ScriptRuns),
             ],
             "cluster" => [("cluster_enabled", call.Session.IsCluster ? 1 : 0)],
             "replication" => GetReplicationFields(call.Topology),

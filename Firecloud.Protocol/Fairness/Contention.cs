@@ -1,0 +1,103 @@
+namespace Firecloud.Protocol.Fairness;
+
+/// <summary>
+/// Decides whether the heavy work of a principal delays another user or the node itself. Every throttle that pauses such work uses
+/// this signal. Any thread may call the methods, because a race only starts or ends a pause early.
+/// </summary>
+/// <remarks>
+/// Each request protects its user for a short time, so the share of the time in which heavy work pauses is proportional to the rate
+/// of the other users' requests. All times are on the node's monotonic clock, in milliseconds.
+/// </remarks>
+internal sealed class Contention
+{
+    /// <summary>The interval at which a node reports its busy users to the other members.</summary>
+    public const int ReportIntervalMs = 250;
+
+    // A user who sends 50 requests per second is always protected.
+    private const int ProtectedMsPerRequest = 20;
+    private const int MaxProtectedMs = 4 * ReportIntervalMs;
+    private const int MinReportedMs = 3 * ProtectedMsPerRequest;
+
+    // The lateness of the node's timer above which the node is short of processor time, and how long it is then protected.
+    private const int MaxLateMs = 20;
+    private const int StarvedMs = 5000;
+
+    private readonly RecentUsers _local = new();
+    private readonly RecentUsers _remote = new();
+    private long _reportedMs;
+    private long _starvedUntilMs = long.MinValue;
+    private bool _wasLate;
+
+    /// <summary>Returns true if the heavy work of a flow must pause.</summary>
+    /// <param name="flow">The flow that is charged for the work.</param>
+    /// <param name="nowMs">The current time.</param>
+    /// <param name="extensionMs">The time by which the protection of other users is extended.</param>
+    public bool MustYield(Flow flow, long nowMs, int extensionMs = 0) =>
+        _local.HasOtherThan(flow.PrincipalId, nowMs - extensionMs)
+        || _remote.HasOtherThan(flow.PrincipalId, nowMs)
+        || nowMs < _starvedUntilMs;
+
+    public void OnRequest(Flow flow, long nowMs)
+    {
+        if (flow.IsUser)
+            _local.Protect(flow.PrincipalId, nowMs, ProtectedMsPerRequest);
+    }
+
+    /// <summary>Records the longest lateness of the node's timer since the previous call. One late sample has no effect.</summary>
+    public void OnTimerSample(long lateMs, long nowMs)
+    {
+        var isLate = lateMs > MaxLateMs;
+        if (isLate && _wasLate)
+            _starvedUntilMs = nowMs + StarvedMs;
+        _wasLate = isLate;
+    }
+
+    /// <summary>Returns the IDs of the principals to report to the other members now, or null if no report is due.</summary>
+    public ulong[]? TakeReport(long nowMs)
+    {
+        if (nowMs - _reportedMs < ReportIntervalMs)
+            return null;
+        _reportedMs = nowMs;
+        var ids = _local.GetProtected(nowMs + MinReportedMs);
+        return ids.Length > 0 ? ids : null;
+    }
+
+    /// <summary>Handles the result of <see cref="TakeReport"/> from another member.</summary>
+    public void OnReport(IReadOnlyList<ulong> ids, long nowMs)
+    {
+        foreach (var id in ids)
+            _remote.Protect(id, nowMs, MaxProtectedMs);
+    }
+
+    // The two most recently active users, which is enough to decide whether any user differs from a given one.
+    private sealed class RecentUsers
+    {
+        private User _latest = new(0, long.MinValue, long.MinValue);
+        private User _previous = new(0, long.MinValue, long.MinValue);
+
+        // The requests of one millisecond count once, because a single command can consist of many.
+        public void Protect(ulong id, long nowMs, int durationMs)
+        {
+            if (id != _latest.Id)
+                (_latest, _previous) = (id == _previous.Id ? _previous : new User(id, long.MinValue, nowMs), _latest);
+            if (_latest.LastMs != nowMs)
+                _latest = new User(id, nowMs, Math.Min(Math.Max(_latest.UntilMs, nowMs) + durationMs, nowMs + MaxProtectedMs));
+        }
+
+        public bool HasOtherThan(ulong id, long atMs) => _latest.IsOtherThan(id, atMs) || _previous.IsOtherThan(id, atMs);
+
+        public ulong[] GetProtected(long atMs) =>
+            (_latest.UntilMs > atMs, _previous.UntilMs > atMs) switch
+            {
+                (true, true) => [_previous.Id, _latest.Id],
+                (true, false) => [_latest.Id],
+                (false, true) => [_previous.Id],
+                _ => [],
+            };
+    }
+
+    private readonly record struct User(ulong Id, long LastMs, long UntilMs)
+    {
+        public bool IsOtherThan(ulong id, long atMs) => Id != id && UntilMs > atMs;
+    }
+}

@@ -1,0 +1,42 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// Remembers the states in which recent transactions have left their undeclared keys, so that the next script can start with the
+/// right guess. Every guess is verified, so a stale entry only causes a second run. The class is thread-safe.
+/// </summary>
+/// <param name="maxBytes">The approximate maximum memory usage, in bytes.</param>
+internal sealed class GuessCache(long maxBytes)
+{
+    private const int MaxValueBytes = 256 << 10;
+
+    private readonly ClockCache<Key, Record> _records = new(maxBytes);
+
+    /// <summary>Returns the probable state of a key.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="absent">The state of an absent key at the current time.</param>
+    public OperationResult Guess(Key key, in OperationResult absent) =>
+        _records.Find(key) is { } record && (record.ExpiresAt == 0 || record.ExpiresAt > absent.OwnerWallMs)
+            ? absent with
+            {
+                Version = record.Version,
+                Value = record.Value,
+                ValueKind = record.ValueKind,
+                ValueKnown = true,
+                ExpiresAt = record.ExpiresAt,
+                LeaseMs = record.LeaseMs,
+            }
+            : absent;
+
+    /// <summary>Stores the state of a key after its transaction has committed.</summary>
+    public void Remember(TransactionKey key)
+    {
+        _records.Remove(key.Key);
+        var record = key.Changes.Current;
+        // A stale root would make a script fetch pages that no longer exist.
+        if (record.Value is not { Length: <= MaxValueBytes } value || ValueKinds.IsTree(record.ValueKind))
+            return;
+        _records.Add(key.Key, record.WithVersion(key.HasChanges ? key.NewVersion : key.Read.Version), key.Key.Length + value.Length);
+    }
+}
