@@ -428,7 +428,7 @@ public sealed class FirecloudClient : IFirecloudClient
         StoreKey prefix,
         IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
-    ) => PrefixDeletion.RunAsync(Operations, prefix, progress, cancellationToken);
+    ) => PrefixDeletion.RunAsync(Operations, prefix, database: 0, progress, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<WatchEvent> WatchAsync(

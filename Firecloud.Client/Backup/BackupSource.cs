@@ -11,6 +11,9 @@ internal sealed class BackupSource(BackupReader reader, byte[] prefix, Cancellat
 {
     private readonly int _database = DatabaseKeys.GetNumber(prefix);
 
+    /// <summary>Gets the other databases in which keys with the same prefix have been read so far.</summary>
+    public SortedSet<int> OtherDatabases { get; } = [];
+
     public double Fraction => reader.Fraction;
 
     public IAsyncEnumerable<SourceRecord> ReadAsync() => Read().ToAsyncEnumerable();
@@ -21,8 +24,14 @@ internal sealed class BackupSource(BackupReader reader, byte[] prefix, Cancellat
         foreach (var each in ReadAll())
         {
             stop.ThrowIfCancellationRequested();
-            if (!each.Record.Key.AsSpan().StartsWith(prefix) || DatabaseKeys.GetNumber(each.Record.Key) != _database)
+            if (!DatabaseKeys.TrimPrefix(each.Record.Key).StartsWith(DatabaseKeys.TrimPrefix(prefix)))
                 continue;
+            var database = DatabaseKeys.GetNumber(each.Record.Key);
+            if (database != _database)
+            {
+                OtherDatabases.Add(database);
+                continue;
+            }
             isEmpty = false;
             yield return each;
         }

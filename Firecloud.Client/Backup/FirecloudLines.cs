@@ -57,8 +57,8 @@ internal static class FirecloudLines
     }
 
     /// <summary>
-    /// Exports the keys of a range, in the range's sort order and in the same format as a full export. This method does not
-    /// require the members' secret. The export is not a snapshot.
+    /// Exports the keys of a range from one database after another, in the range's sort order and in the same format as a full
+    /// export. This method does not require the members' secret. The export is not a snapshot.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster.</param>
     /// <param name="range">The keys to export.</param>
@@ -79,15 +79,20 @@ internal static class FirecloudLines
         CancellationToken cancellationToken = default
     )
     {
-        var records = FirecloudScans
-            .ReadPagesAsync(client.Operations, range, null, withValues: true, isBulk: true)
+        ArgumentNullException.ThrowIfNull(range);
+        KeyRange[] ranges = [.. DatabaseKeys.Numbers.Select(database => range with { Database = database })];
+        var records = Array
+            .ConvertAll(ranges, each =>
+                FirecloudScans.ReadPagesAsync(client.Operations, each, null, withValues: true, isBulk: true)
+            )
+            .Aggregate(AsyncEnumerable.Concat)
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
         return RunAsync();
 
         async Task<long> RunAsync()
         {
             var total = await FirecloudScans
-                .CountForProgressAsync(client.Operations, range, progress, cancellationToken)
+                .CountForProgressAsync(client.Operations, ranges, progress, cancellationToken)
                 .ConfigureAwait(false);
             var step = new ProgressStep("export", progress) { Total = total };
             return await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);

@@ -143,7 +143,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     private async Task<TimeSpan> WriteAsync(Batch batch)
     {
-        var pending = batch.Writes.Select(write => (Key: new StoreKey(write.Key.Bytes), Operation: write.Value)).ToList();
+        var pending = batch.Writes.Select(write => (Key: StoreKey.FromStored(write.Key.Bytes), Operation: write.Value)).ToList();
         var started = Time.GetTimestamp();
         for (var progressed = started; ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
         {

@@ -101,12 +101,12 @@ internal static class FirecloudScans
     }
 
     /// <summary>
-    /// Counts the keys in a range, so that a bulk operation can report its progress against a total. Returns 0 without counting
+    /// Counts the keys in ranges, so that a bulk operation can report its progress against a total. Returns 0 without counting
     /// if <paramref name="progress"/> is null.
     /// </summary>
     public static async Task<long> CountForProgressAsync(
         StoreOperations store,
-        KeyRange range,
+        KeyRange[] ranges,
         IProgress<BulkProgress>? progress,
         CancellationToken stop
     )
@@ -114,7 +114,9 @@ internal static class FirecloudScans
         if (progress is null)
             return 0;
         var step = new ProgressStep("count", progress);
-        var pages = ReadPagesAsync(store, range, null, withValues: false, isBulk: true);
+        var pages = ranges
+            .ToAsyncEnumerable()
+            .SelectMany(range => ReadPagesAsync(store, range, null, withValues: false, isBulk: true));
         await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
             step.Add(page.Entries.Count, 0);
         return step.Complete();

@@ -19,19 +19,20 @@ internal static class PrefixDeletion
     public static Task<long> RunAsync(
         StoreOperations store,
         StoreKey prefix,
+        int database,
         IProgress<BulkProgress>? progress,
         CancellationToken stop
     )
     {
         if (prefix.Bytes is not { Length: > 0 })
             throw new ArgumentException(EmptyPrefixError, nameof(prefix));
-        var range = KeyRange.Prefix(prefix);
+        var range = KeyRange.Prefix(prefix) with { Database = database };
         var pages = FirecloudScans.ReadPagesAsync(store, range, null, withValues: false, returnsRefusal: true);
         return DeleteAsync();
 
         async Task<long> DeleteAsync()
         {
-            var total = await FirecloudScans.CountForProgressAsync(store, range, progress, stop).ConfigureAwait(false);
+            var total = await FirecloudScans.CountForProgressAsync(store, [range], progress, stop).ConfigureAwait(false);
             var step = new ProgressStep("delete", progress) { Total = total };
             BatchSender send = deletes => store.RunBatchAsync(deletes, store.Timeout, isInternal: false, stop);
             ThrowIfFailed(

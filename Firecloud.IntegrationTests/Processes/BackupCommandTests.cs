@@ -40,9 +40,16 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await RunAsync(3, "restore", file, "--prefix", "typo:");
         Assert.Equal("new - - -", await RestoreAsync("--prefix", "p:", "--dry-run"));
         Assert.Equal("new old - -", await RestoreAsync("--prefix", "p:"));
+        Assert.Contains(
+            "other databases (3)",
+            (await RunAsync(0, "restore", file, "--prefix", "p:")).Errors,
+            StringComparison.Ordinal
+        );
         Assert.Equal("old old old -", await RestoreAsync("--database", "0", "--force"));
         Assert.Equal("old old old old", await RestoreAsync("--prefix", "p:", "--database", "3"));
         Assert.Equal(epoch, (await ClusterView.FetchAsync(node.Client, default)).Configuration.Epoch);
+        await RunAsync(0, "delete-prefix", "p:", "--database", "3");
+        Assert.Equal("old old old -", await RestoreAsync("--prefix", "p:", "--dry-run"));
         await DeleteAllAsync();
 
         Task DeleteAllAsync() => Task.WhenAll(keys.Select(key => node.Client.DeleteAsync(key)));

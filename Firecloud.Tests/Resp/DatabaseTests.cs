@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Ranges;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -159,6 +160,20 @@ public sealed class DatabaseTests : IAsyncLifetime
         Assert.Equal(1, await client.CountAsync(KeyRange.All));
         Assert.Equal(0, await client.DeletePrefixAsync("\0"));
         Assert.Single(JsonNode.Parse(await http.GetStringAsync($"http://{web.Address}/api/v1/keys"))!["keys"]!.AsArray());
+    }
+
+    [Fact]
+    public async Task Export_of_a_prefix_covers_all_databases_and_its_deletion_only_one()
+    {
+        await using var client = await FirecloudClient.ConnectAsync(_cluster.GetEndpoint(0));
+        using var lines = new MemoryStream();
+        await RunAsync("SET p:0 v;SELECT 1;SET p:1 v;SET other v;SELECT 2;SET p:2 v;SELECT 15;RPUSH p:15 v");
+
+        Assert.Equal(1, await PrefixDeletion.RunAsync(client.Operations, "p:", database: 2, null, default));
+        await FirecloudLines.ExportAsync(client, KeyRange.Prefix("p:"), lines);
+
+        var rows = Encoding.UTF8.GetString(lines.ToArray()).TrimEnd().Split('\n').Select(line => JsonNode.Parse(line)!);
+        Assert.Equal(["p:0@", "p:1@1", "p:15@15"], rows.Select(row => $"{row["key"]}@{row["database"]}"));
     }
 
     [Fact]

@@ -269,7 +269,10 @@ internal static class BackupCommands
             Description = "The file to create, - for standard output, or a redis:// or rediss:// URL.",
         };
         var command = CreateCommand("export", "Export keys in the JSON Lines format, or to a Redis server.", nodes, json, file);
-        var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix." };
+        var prefix = new Option<string?>("--prefix")
+        {
+            Description = "Export only the keys that have this prefix, from all databases.",
+        };
         var salvage = new Option<string?>("--salvage")
         {
             Description = "Export only the intact elements of the corrupt collection that has this key.",

@@ -170,7 +170,13 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
                 IgnoresVersions = IgnoresVersions || reader.Header.ClusterId == cluster.ClusterId,
                 KeepsExistingKeys = !restore.Overwrites,
             };
-            print = await TransferAsync(client, cluster, new BackupSource(reader, storedPrefix, stop), target);
+            var source = new BackupSource(reader, storedPrefix, stop);
+            print = await TransferAsync(client, cluster, source, target);
+            if (source.OtherDatabases.Count > 0 && parsed.GetValue<string?>(KeyValueArguments.DatabaseOption.Name) is null)
+                await Console.Error.WriteLineAsync(
+                    $"The backup also has keys with this prefix in other databases ({string.Join(", ", source.OtherDatabases)}). "
+                        + "To restore them, repeat the command with --database for each."
+                );
             return reader.Summary!;
         }
     }

@@ -17,15 +17,26 @@ internal static class DeletePrefixCommand
                 result.AddError(PrefixDeletion.EmptyPrefixError);
         });
         var command = ClientCommands.AddConnectionOptions(
-            new Command("delete-prefix", "Delete all keys that have a prefix. If the command is interrupted, run it again.")
+            new Command(
+                "delete-prefix",
+                "Delete a database's keys that have a prefix. If the command is interrupted, run it again."
+            )
         );
         command.Arguments.Add(prefix);
+        command.Options.Add(KeyValueArguments.DatabaseOption);
         command.Options.Add(json);
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
+                    var database = KeyValueArguments.GetDatabase(parseResult);
                     var keys = await ProgressBar.RunAsync(isJson, bar =>
-                        client.DeletePrefixAsync(parseResult.GetValue(prefix)!, bar, cancellationToken)
+                        PrefixDeletion.RunAsync(
+                            client.Operations,
+                            parseResult.GetValue(prefix)!,
+                            database,
+                            bar,
+                            cancellationToken
+                        )
                     );
                     var text = $"Deleted {Printer.FormatCount(keys, "key")}";
                     return Printer.PrintResult(isJson, ExitCodes.Success, text, ("keys", keys));
