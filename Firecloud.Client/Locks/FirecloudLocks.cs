@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Locks;
 
@@ -38,6 +39,7 @@ internal static class FirecloudLocks
         var key = LockKey.Create(name, options);
         var clock = Stopwatch.StartNew();
         var lastSuccess = TimeSpan.Zero;
+        var isFailureLogged = false;
         var delayMs = MinRetryDelayMs;
         while (true)
         {
@@ -48,9 +50,9 @@ internal static class FirecloudLocks
             if (result is Done<FirecloudLock?>({ } acquired))
                 return acquired;
             lastSuccess = result.IsDone ? clock.Elapsed : lastSuccess;
+            var keepsFailing = !result.IsDone && clock.Elapsed - lastSuccess >= store.Timeout;
             var hasTimedOut =
-                (wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= wait)
-                || (options.Wait is null && !result.IsDone && clock.Elapsed - lastSuccess >= store.Timeout);
+                (wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= wait) || (options.Wait is null && keepsFailing);
             var isPermanent =
                 result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };
             if (hasTimedOut || isPermanent || cancellationToken.IsCancellationRequested || !store.IsOpen)
@@ -63,6 +65,11 @@ internal static class FirecloudLocks
                     store.ThrowIfClosed();
                 return key.GetOverallResult(result).GetValueOrThrow();
             }
+            if (keepsFailing && !isFailureLogged)
+                store.Log.ReportError(
+                    $"The lock {Escaping.Word(name.Bytes)} cannot be acquired. The client keeps retrying. {GetMessage(result)}"
+                );
+            isFailureLogged = keepsFailing;
             if (result.IsDone)
                 continue; // The shard owner has held back its response until the next attempt was due.
             await Task.Delay(Random.Shared.Next(delayMs / 2, delayMs + 1), cancellationToken)
@@ -70,4 +77,7 @@ internal static class FirecloudLocks
             delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs);
         }
     }
+
+    private static string? GetMessage(FirecloudResult<FirecloudLock?> failure) =>
+        (failure as Refused<FirecloudLock?>)?.Message ?? (failure as Unknown<FirecloudLock?>)?.Message;
 }

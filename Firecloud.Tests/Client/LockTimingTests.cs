@@ -1,8 +1,11 @@
 using Akka.Actor;
 using Akka.Coordination;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Locks;
 using Firecloud.Extensions;
 using Firecloud.Hosting;
+using Firecloud.Protocol.Model;
 using Xunit;
 using static Firecloud.Tests.Client.ScriptedNode;
 
@@ -101,6 +104,22 @@ public sealed class LockTimingTests : IAsyncLifetime
         await _node.RespondAsync(Applied(), 11);
         await _node.RespondAsync(NotMatched("another holder"));
         Assert.Null(await acquiring);
+    }
+
+    [Fact]
+    public async Task Lock_logs_once_when_its_attempts_keep_being_refused()
+    {
+        using var log = new RecordingLog();
+        var options = new FirecloudClientOptions { LoggerFactory = log, OperationTimeout = TimeSpan.FromMilliseconds(10) };
+        var store = StoreOperations.ForLocalNode(_node.System, options);
+        var locking = FirecloudLocks.LockAsync(store, "leader", NoWait with { Wait = TimeSpan.FromDays(1) }, default);
+
+        for (var i = 0; i < 5; i++)
+            await _node.RespondAsync(OperationResult.Refused(RefusalCode.DiskFull, "Storage is full."));
+        await _node.RespondAsync(Applied());
+
+        Assert.True((await locking).IsHeld);
+        Assert.Matches("leader.*Storage is full", Assert.Single(log.Messages).Text);
     }
 
     [Fact]
