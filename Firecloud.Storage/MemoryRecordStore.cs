@@ -22,6 +22,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     private readonly List<Snapshot> _snapshots = [];
     private long _snapshotBytes;
     private long _indexBytes;
+    private long _largestValueBytes;
     private bool _isFull;
 
     // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
@@ -190,6 +191,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         var valueBudgetBytes = Math.Max(LimitBytes / 8, MinValueBudgetBytes);
         // A recovering store must be able to copy all records of the other members, which may have exceeded the limit.
         var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + Math.Max(LimitBytes / 2, 2 * valueBudgetBytes);
+        // One large value or commit can take the store that far beyond its limit.
+        valueBudgetBytes = Math.Max(valueBudgetBytes, 2 * _largestValueBytes);
         var valueBytes = LimitBytes + valueBudgetBytes - RecordBytes;
         _isFull = RecordBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
         // Never report exhaustion, because memory can always replace a record with one of the same size.
@@ -226,6 +229,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
         var metadata = RecordMetadata.From(key, after);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
+        _largestValueBytes = Math.Max(_largestValueBytes, metadata.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
         Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);

@@ -220,9 +220,13 @@ internal sealed class RocksDirectory : IDisposable
     /// less than one eighth of the write buffer size, or if another flush ran recently. Do not call this method while a batch is
     /// being written.
     /// </summary>
-    public void FlushIdleGarbage()
+    /// <param name="isUrgent">
+    /// True to flush any eighth of a write buffer immediately, because buffered writes count twice against the reserve.
+    /// </param>
+    public void FlushToReclaimSpace(bool isUrgent)
     {
-        if (_garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay)
+        var hasIdleGarbage = _garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay;
+        if (hasIdleGarbage || (isUrgent && _bufferedBytes >= _writeBufferBytes / 8))
             Flush();
     }
 

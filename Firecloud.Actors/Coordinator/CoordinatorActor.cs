@@ -410,6 +410,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.SetInstallingMembers(view.Installing);
         _coordinator.SetReachable(view.Usable, view.Suspected, view.Demoted, view.WarmingUp.Without(_node.Self));
         _coordinator.SetDiskFullMembers(view.Full, view.Budgets);
+        _node.Counters.GrowthBudgetBytes = _coordinator.GrowthBudgetBytes;
         ReleaseStartupRequests();
     }
 

@@ -37,6 +37,12 @@ public readonly record struct Expiry
     /// <summary>Gets an option that keeps the key's current expiration when its value is replaced.</summary>
     public static Expiry Keep { get; } = new(Kind.Keep);
 
+    /// <summary>
+    /// Gets a value indicating whether the expiring value marks cached data as removed, so that a full store accepts its put. The
+    /// flag is part of this type, because it must pass through any decorator of <see cref="IFirecloudClient"/>.
+    /// </summary>
+    internal bool IsInvalidation { get; init; }
+
     /// <summary>Gets the equivalent protocol rule. An unspecified expiration maps to keeping the existing one.</summary>
     internal ExpiryRule Rule =>
         _kind switch
@@ -98,6 +104,7 @@ public readonly record struct Expiry
                 ExpiresAt = _ms,
                 ExpiresFromNow = _kind != Kind.At,
                 IsLease = _kind == Kind.Sliding,
+                FreesSpace = IsInvalidation,
             };
 
     private static Expiry FromDuration(Kind kind, TimeSpan duration) =>

@@ -58,6 +58,37 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         await AssertReadsAndDeletesAsync(firstKey: 0);
     }
 
+    [ConditionalTheory(Needs.Mount), Trait("Category", "Extended")]
+    [InlineData(false, 1), InlineData(true, 1), InlineData(false, 4), InlineData(true, 4)]
+    public async Task Deliveries_invalidations_and_named_locks_leave_a_budget_for_removals(bool onDisk, int nodes)
+    {
+        const string Deliver = """
+            for _, consumer in ipairs(ARGV) do
+              redis.call('XGROUP', 'CREATECONSUMER', KEYS[1], 'g', consumer)
+              redis.call('XREADGROUP', 'GROUP', 'g', consumer, 'COUNT', 1, 'STREAMS', KEYS[1], '>')
+            end
+            """;
+        await StartFullAsync(onDisk, nodes == 1 ? [1] : [2, 1, 1, 1]);
+        await using var redis = await _cluster.ConnectAsync(nodes - 1);
+        var random = new Random(1);
+        var invalidation = Operation.Put([2]) with { FreesSpace = true };
+
+        await RepeatUntilRefusedAsync(() =>
+            redis.ExecuteAsync(["EVAL", Deliver, "1", "s", .. Enumerable.Range(0, 40).Select(_ => CreateName())])
+        );
+        await RepeatUntilRefusedAsync(async () => $"-{(await _cluster.RunAsync(0, CreateName(), invalidation)).Reason}");
+        Assert.DoesNotMatch("^-", await redis.ExecuteAsync("FIRECLOUD.LOCK", "leader", "a", "600000"));
+        await RepeatUntilRefusedAsync(() => redis.ExecuteAsync("FIRECLOUD.LOCK", CreateName(), CreateName(), "600000"));
+
+        const string Accepted =
+            "FIRECLOUD.RENEW leader a 600000;XACK s g 1;XDEL s 2;LPOP list;XTRIM s MAXLEN 0;XGROUP DESTROY s g";
+        foreach (var command in Accepted.Split(';'))
+            Assert.DoesNotMatch("^-", await redis.ExecuteAsync(command.Split(' ')));
+        await AssertReserveRemainsAsync();
+
+        string CreateName() => ReserveWorkload.CreateText(random, 500);
+    }
+
     [ConditionalFact(Needs.Mount), Trait("Category", "Extended")]
     public async Task Node_serves_reads_when_another_program_has_taken_its_reserve()
     {
@@ -71,6 +102,19 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         await RestartAsync();
 
         await AssertReadsAndDeletesAsync(firstKey: 0);
+    }
+
+    // Garbage collection returns some space after the first refusals.
+    private static async Task RepeatUntilRefusedAsync(Func<Task<string>> send)
+    {
+        const int MaxRequests = 20_000;
+        var refusals = 0;
+        for (var i = 0; refusals < 200; i++)
+        {
+            Assert.True(i < MaxRequests, "The store has no limit for this request.");
+            if ((await send()).StartsWith("-DISKFULL", StringComparison.OrdinalIgnoreCase))
+                refusals++;
+        }
     }
 
     private async Task RunWorkloadAsync(bool onDisk, int[] votes, int seed, int steps)
@@ -106,6 +150,8 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         await using var redis = await _cluster.ConnectAsync();
         var random = new Random(0);
         await redis.ExecuteAsync(["RPUSH", "list", .. Enumerable.Range(0, 3000).Select(i => $"{i:D100}")]);
+        await redis.ExecuteAsync("EVAL", "for i = 1, 3000 do redis.call('XADD', 's', i, 'n', i) end", "0");
+        await redis.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0");
         for (var i = 0; i < keys; i++)
             Assert.Equal(ResultKind.Done, (await _cluster.PutAsync(0, $"key-{i}", ReserveWorkload.CreateText(random))).Kind);
         if (!onDisk)

@@ -342,6 +342,9 @@ internal sealed class Coordinator
         _context.Reserve.Budgets = budgets;
     }
 
+    /// <inheritdoc cref="Shards.ReserveGuard.GrowthBudgetBytes"/>
+    public long GrowthBudgetBytes => _context.Reserve.GrowthBudgetBytes;
+
     /// <summary>Sets the cluster time, which is used only for expirations.</summary>
     public void SetTime(ClusterTime time)
     {

@@ -51,9 +51,30 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
     private (Key, Operation) CreateSlotWrite(TransactionPart part, CommitRecord record) =>
         (part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, record.Encode()) with { FreesSpace = _freesSpace });
 
+    private bool FreesSpace() => LeadsToRemoval() && FitsIntoReserve();
+
+    // An owner cannot tell whether a page or a commit slot belongs to a removal. Without this check, the pages of commits that it
+    // refuses afterwards would use up the budget of the removals.
+    private bool FitsIntoReserve()
+    {
+        var budgetBytes = context.GetGrowthBudgetBytes();
+        if (budgetBytes == long.MaxValue)
+            return true;
+        var growthBytes = 0L;
+        var writtenBytes = 0L;
+        foreach (var key in attempt.Keys.Where(key => key.HasChanges))
+        {
+            var value = key.Changes.Current.Value;
+            growthBytes += key.Changes.GrowthBytes + ReserveBudget.GetAddedOverheadBytes(key.Key, key.Read.Value, value);
+            writtenBytes +=
+                ReserveBudget.GetOverheadBytes(key.Key) + (key.Changes.ChangedTree?.InlineBytes ?? value?.Length ?? 0);
+        }
+        return growthBytes < 0 || writtenBytes <= budgetBytes;
+    }
+
     // A job queue removes a job by moving it to another collection, often with additional data. Commands that only share a
     // transaction must not grow the data, because producers would then use up the reserve that the consumers need.
-    private bool FreesSpace()
+    private bool LeadsToRemoval()
     {
         var totalBytes = 0L;
         var hasShrunk = false;

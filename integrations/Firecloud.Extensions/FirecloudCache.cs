@@ -21,7 +21,7 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 
     // A removal marker must outlive any HybridCache value factory that was running when the entry was removed, so that the
     // factory's stale result is not stored.
-    private static readonly Expiry MarkerExpiry = Expiry.After(TimeSpan.FromMinutes(5));
+    private static readonly Expiry MarkerExpiry = Expiry.After(TimeSpan.FromMinutes(5)) with { IsInvalidation = true };
 
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>
         (await ReadAsync(key, token).ConfigureAwait(false)).Value?.ToArray();
@@ -90,7 +90,9 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
             var write = client.CompareAndSetAsync(GetKey(key), version, bytes, expires, token);
             return (await WaitForWriteAsync(write, token).ConfigureAwait(false)).Swapped;
         }
-        await WaitForWriteAsync(client.PutAsync(GetKey(key), bytes, expires, token), token).ConfigureAwait(false);
+        var storedKey = GetKey(key);
+        expires = expires with { IsInvalidation = key.StartsWith(HybridCacheStorage.TagKeyPrefix, StringComparison.Ordinal) };
+        await WaitForWriteAsync(client.PutAsync(storedKey, bytes, expires, token), token).ConfigureAwait(false);
         return true;
     }
 

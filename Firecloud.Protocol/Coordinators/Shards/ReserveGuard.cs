@@ -1,5 +1,5 @@
-// A request's flags and attempt number decide only whether it may ask for the reserve. Its cost follows from the record that the
-// owner would write, so no client can exceed the budget. See "Full stores" in docs/internals/protocol.md.
+// A request's flags and attempt number decide only which part of the reserve it may ask for. Its cost follows from the record
+// that the owner would write, so no client can exceed the budget. See "Full stores" in docs/internals/protocol.md.
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -9,20 +9,18 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <summary>Limits the writes of a coordinator while the members with free space do not form a quorum.</summary>
 internal sealed class ReserveGuard(ProposerContext context)
 {
-    // An estimate of the size of a record and its index entries, without the key and the values.
-    private const int RecordOverheadBytes = 256;
-
-    // A key is stored in its record and in up to three indexes.
-    private const int KeyCopies = 4;
-
     // A commit slot of this size holds an outcome, but no writes.
     private const int MaxEmptySlotBytes = 16;
+
+    // The size limit for an invalidation, and for the holder's name in a renewal that counts as a removal.
+    private const int MaxSmallValueBytes = 256;
 
     // The time until a write shows in the budgets, which is the interval of the space checks plus that of the heartbeats.
     private const double ReportDelayMs = 500;
 
-    private double _unreportedBytes; // The admitted bytes, which decay as the members' reports come to include them.
-    private long _lastChargeMs;
+    // Named locks and invalidations have their own count, because they would otherwise wait until a burst of removals has ended.
+    private UnreportedBytes _unreportedSmall;
+    private UnreportedBytes _unreported;
 
     /// <summary>Gets or sets the budget that each member last reported.</summary>
     public IReadOnlyList<ReserveBudget> Budgets { get; set; } = ReserveBudget.AllUnlimited;
@@ -31,7 +29,10 @@ internal sealed class ReserveGuard(ProposerContext context)
     public bool IsActive => !context.Reachability.DiskFullMembers.IsEmpty && !context.Reachability.HasDiskSpace;
 
     /// <summary>Gets a value indicating whether a quorum has a budget for values.</summary>
-    public bool HasValueBudget => HasQuorumWith(1, storesValue: true);
+    public bool HasValueBudget => GetBudgetBytes(ReserveTier.Removal) > 0;
+
+    /// <summary>Gets the bytes that remain for <see cref="ReserveTier.Growth"/>, which are unlimited while a quorum has space.</summary>
+    public long GrowthBudgetBytes => IsActive ? GetBudgetBytes(ReserveTier.Growth) : long.MaxValue;
 
     /// <summary>
     /// Returns true if a request is refused without reading its key. A retry never is, because an earlier attempt may have been
@@ -52,14 +53,20 @@ internal sealed class ReserveGuard(ProposerContext context)
         var operation = pending.Request.Operation;
         var value = decision.Writes ? decision.Value : previous.Value;
         if (IsEssential(pending, value))
-            return Charge(0, storesValue: false);
+            return Charge(0, ReserveTier.Bookkeeping);
         var retained = decision.KeepsPrevious ? decision.Removed ?? previous.Value : null;
         // A lock also pays for its removal, which stores the value once more.
         var bytes =
             operation.Kind == OperationKind.Lock
                 ? 2 * GetRecordBytes(key, value)
                 : GetCostBytes(key, previous, value) + (retained?.Length ?? 0);
-        return Charge(bytes, decision.Writes && IsData(key, value));
+        if (!decision.Writes || !IsData(key, value))
+            return Charge(bytes, ReserveTier.Bookkeeping);
+        // Only the gateway knows the effect of the transaction to which such a write belongs.
+        if (operation.Kind == OperationKind.Finish || TransactionKeys.IsSlot(key.Span) || PageKeys.Contains(key.Span))
+            return Charge(bytes, AddsData(pending.Request) ? ReserveTier.Growth : ReserveTier.Removal);
+        var growthBytes = GetGrowthBytes(key, previous, decision.ValueKind, value);
+        return Charge(bytes, SelectTier(pending.Request, value!, growthBytes), growthBytes);
     }
 
     /// <summary>Charges the writes of a commit, which are stored in the log and under their keys.</summary>
@@ -69,19 +76,37 @@ internal sealed class ReserveGuard(ProposerContext context)
         if (!IsActive)
             return null;
         var bytes = 0L;
+        var growthBytes = 0L;
         var storesValue = false;
         foreach (var (owner, key, record) in writes)
         {
-            bytes += 2 * GetCostBytes(key, owner.FindLoaded(key)?.Latest ?? Record.None, record.Value);
+            var previous = owner.FindLoaded(key)?.Latest ?? Record.None;
+            bytes += 2 * GetCostBytes(key, previous, record.Value);
             storesValue |= IsData(key, record.Value);
+            if (!TransactionKeys.IsSlot(key.Span))
+                growthBytes += GetGrowthBytes(key, previous, record.ValueKind, record.Value);
         }
-        return Charge(bytes, storesValue);
+        if (!storesValue)
+            return Charge(bytes, ReserveTier.Bookkeeping);
+        return Charge(bytes, growthBytes < 0 ? ReserveTier.Removal : ReserveTier.Growth, growthBytes);
+    }
+
+    // A renewal and a repeated invalidation count as removals, so that a flood of new names cannot end the locks that are held.
+    private static ReserveTier SelectTier(Request request, byte[] value, long growthBytes)
+    {
+        var isSmall = value.Length <= MaxSmallValueBytes;
+        var tier =
+            LockNames.IsLockKey(request.Key.Span) ? ReserveTier.NamedLock
+            : isSmall && request.Operation is { Kind: OperationKind.Put, FreesSpace: true } ? ReserveTier.Invalidation
+            : ReserveTier.Growth;
+        var isRenewal = growthBytes == 0 && isSmall && tier != ReserveTier.Growth;
+        return growthBytes < 0 || isRenewal ? ReserveTier.Removal : tier;
     }
 
     private static bool AddsData(Request request) =>
         TransactionKeys.IsSlot(request.Key.Span)
             ? !request.Operation.FreesSpace && CommitRecord.StoresValues(request.Operation.Value)
-            : request.Operation.RequiresDiskSpace && !IsClusterMetadata(request.Key);
+            : request.Operation.RequiresDiskSpace && !IsClusterMetadata(request.Key) && !LockNames.IsLockKey(request.Key.Span);
 
     private static bool IsData(Key key, byte[]? value) =>
         TransactionKeys.IsSlot(key.Span) ? CommitRecord.StoresValues(value) : value is not null && !IsClusterMetadata(key);
@@ -110,34 +135,61 @@ internal sealed class ReserveGuard(ProposerContext context)
         return clearsRecord ? 0 : GetRecordBytes(key, value);
     }
 
-    private static long GetRecordBytes(Key key, byte[]? value) =>
-        RecordOverheadBytes + (KeyCopies * key.Length) + (value?.Length ?? 0);
+    private static long GetRecordBytes(Key key, byte[]? value) => ReserveBudget.GetOverheadBytes(key) + (value?.Length ?? 0);
 
-    // The last write may exceed the budget, so that a stream of small writes cannot starve a large one.
-    private ReplyStatus? Charge(long bytes, bool storesValue)
+    private static long GetGrowthBytes(Key key, Record previous, ValueKind kind, byte[]? value) =>
+        TreeRoot.GetDataBytes(kind, value)
+        - TreeRoot.GetDataBytes(previous.ValueKind, previous.Value)
+        + ReserveBudget.GetAddedOverheadBytes(key, previous.Value, value);
+
+    private ReplyStatus? Charge(long bytes, ReserveTier tier, long growthBytes = 0)
     {
-        if (!HasQuorumWith(Math.Min(bytes, 1), storesValue))
+        // The last write may exceed the budget, so that a stream of small writes cannot starve a large one. Its live data must
+        // fit, because no garbage collection returns that space to the higher tiers.
+        var budgetBytes = GetBudgetBytes(tier);
+        if (budgetBytes < Math.Min(bytes, Math.Max(1, growthBytes)))
             return ReplyStatus.DiskFull;
         if (bytes == 0)
             return null;
-        _unreportedBytes /= 1 + (Math.Max(0, context.NowMs - _lastChargeMs) / ReportDelayMs);
-        _lastChargeMs = context.NowMs;
+        ref var unreported = ref tier is ReserveTier.Invalidation or ReserveTier.NamedLock
+            ? ref _unreportedSmall
+            : ref _unreported;
+        unreported = unreported.At(context.NowMs);
         // A burst takes at most half of the budget, which leaves the other half for the writes until the next report.
-        if (!HasQuorumWith(2 * (long)_unreportedBytes, storesValue))
+        if (budgetBytes < 2 * (long)unreported.Bytes)
             return ReplyStatus.Busy;
-        _unreportedBytes += bytes;
+        unreported = unreported with { Bytes = unreported.Bytes + bytes };
         return null;
     }
 
-    private bool HasQuorumWith(long minBytes, bool storesValue)
+    // Returns the largest budget that every member of some quorum has, or -1 if no quorum can write.
+    private long GetBudgetBytes(ReserveTier tier)
+    {
+        var quorumBytes = -1L;
+        foreach (var member in context.Reachability.Members)
+        {
+            var bytes = Budgets[member].GetBytes(tier);
+            if (bytes > quorumBytes && HasQuorumWith(bytes, tier))
+                quorumBytes = bytes;
+        }
+        return quorumBytes;
+    }
+
+    private bool HasQuorumWith(long minBytes, ReserveTier tier)
     {
         var members = MemberSet.Empty;
         foreach (var member in context.Reachability.Members)
         {
             var budget = Budgets[member];
-            if (!budget.IsReadOnly && (storesValue ? budget.ValueBytes : budget.TotalBytes) >= minBytes)
+            if (!budget.IsReadOnly && budget.GetBytes(tier) >= minBytes)
                 members = members.With(member);
         }
         return context.Configuration.Votes.IsQuorum(members);
+    }
+
+    // The admitted bytes, which decay as the members' reports come to include them.
+    private readonly record struct UnreportedBytes(double Bytes, long TimeMs)
+    {
+        public UnreportedBytes At(long nowMs) => new(Bytes / (1 + (Math.Max(0, nowMs - TimeMs) / ReportDelayMs)), nowMs);
     }
 }

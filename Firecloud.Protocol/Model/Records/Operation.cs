@@ -132,8 +132,8 @@ internal record Operation
     public bool IsBulk { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the write belongs to a change that removes data, such as a pop from a list.
-    /// Such a write may use the <see cref="ReserveBudget"/> while the storage is full.
+    /// Gets a value indicating whether the write belongs to a change that removes data, such as a pop from a list or
+    /// the invalidation of a cache entry. Such a write may use the <see cref="ReserveBudget"/> while the storage is full.
     /// </summary>
     public bool FreesSpace { get; init; }
 

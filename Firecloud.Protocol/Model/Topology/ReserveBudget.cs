@@ -2,13 +2,43 @@ using System.Numerics;
 
 namespace Firecloud.Protocol.Model;
 
+/// <summary>Specifies how much of a <see cref="ReserveBudget"/> a write may use. Each tier may use more than the one before.</summary>
+internal enum ReserveTier
+{
+    /// <summary>A write that does not shrink the live data, such as a delivery to a consumer or a new expiration.</summary>
+    Growth,
+
+    /// <summary>A small value that marks a cache entry or a tag as removed.</summary>
+    Invalidation,
+
+    /// <summary>The acquisition of a named lock.</summary>
+    NamedLock,
+
+    /// <summary>A write that stores a value in order to shrink the live data, such as a pop.</summary>
+    Removal,
+
+    /// <summary>A write that stores no value, such as the lock of a transaction.</summary>
+    Bookkeeping,
+}
+
 /// <summary>The part of its reserve that a full store offers for further writes. The default value offers nothing.</summary>
-/// <param name="ValueBytes">The bytes that remain for writes that store values, such as pops and new expiration times.</param>
+/// <param name="ValueBytes">
+/// The bytes that remain for writes that store values. They start at twice their distance from <paramref name="TotalBytes"/>.
+/// </param>
 /// <param name="TotalBytes">The bytes that remain for all writes, including the locks and commit slots that deletes need.</param>
 internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
 {
     // A smaller budget would admit writes so slowly that they time out.
     private const long MinBytes = 256 << 10;
+
+    // The tiers follow from the difference of the two sizes, which coarser rounding would distort.
+    private const int SignificantBits = 6;
+
+    // An estimate of the size of a record and its index entries, without the key and the values.
+    private const int RecordOverheadBytes = 256;
+
+    // A key is stored in its record and in up to three indexes.
+    private const int KeyCopies = 4;
 
     /// <summary>Gets the budget of a store that is not full.</summary>
     public static ReserveBudget Unlimited { get; } = new(long.MaxValue, long.MaxValue);
@@ -24,8 +54,40 @@ internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
 
     public bool IsSpent => TotalBytes == 0;
 
-    /// <summary>Creates a budget whose sizes are 0 or powers of two, so that it rarely changes.</summary>
+    /// <summary>Creates a budget with rounded sizes, so that it rarely changes.</summary>
     public static ReserveBudget RoundDown(long valueBytes, long totalBytes) => new(RoundDown(valueBytes), RoundDown(totalBytes));
 
-    private static long RoundDown(long bytes) => bytes < MinBytes ? 0 : 1L << BitOperations.Log2((ulong)bytes);
+    /// <summary>Estimates the size of a key's record without its value.</summary>
+    public static long GetOverheadBytes(Key key) => RecordOverheadBytes + (KeyCopies * key.Length);
+
+    /// <summary>Returns the overhead that a write adds by creating a key, which is negative if it deletes the key.</summary>
+    public static long GetAddedOverheadBytes(Key key, byte[]? before, byte[]? after) =>
+        (after is null ? 0 : GetOverheadBytes(key)) - (before is null ? 0 : GetOverheadBytes(key));
+
+    /// <summary>Returns the bytes that remain for the writes of a tier.</summary>
+    public long GetBytes(ReserveTier tier) =>
+        tier switch
+        {
+            ReserveTier.Growth => GetValueBytes(withheldEighths: 4),
+            ReserveTier.Invalidation => GetValueBytes(withheldEighths: 3),
+            ReserveTier.NamedLock => GetValueBytes(withheldEighths: 2),
+            ReserveTier.Removal => ValueBytes,
+            _ => TotalBytes,
+        };
+
+    private static long RoundDown(long bytes)
+    {
+        if (bytes < MinBytes)
+            return 0;
+        var droppedBits = BitOperations.Log2((ulong)bytes) + 1 - SignificantBits;
+        return bytes >> droppedBits << droppedBits;
+    }
+
+    // Withholds a part of the initial budget for values.
+    private long GetValueBytes(int withheldEighths)
+    {
+        var withheldBytes = (TotalBytes - ValueBytes) / 4 * withheldEighths;
+        var bytes = ValueBytes - withheldBytes;
+        return withheldBytes > 0 && bytes < MinBytes ? 0 : bytes;
+    }
 }

@@ -30,6 +30,7 @@ internal sealed class GroupExecutor(ServerContext server)
     {
         Pages = new PageCache(AvailableMemory.GetFraction(MaxPageCacheBytes, divisor: 32)),
         Guesses = new GuessCache(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256)),
+        GetGrowthBudgetBytes = () => server.Node.Counters.GrowthBudgetBytes,
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>

@@ -12,6 +12,8 @@ public sealed class ReserveGuardTests
 {
     private static readonly Operation Flagged = Operation.Put(new byte[10_000]) with { FreesSpace = true };
     private static readonly Operation Lock = TransactionStep.CreateLock(new(new(1, 1), Make.Version(1, 1), 1, 500), 1);
+    private static readonly Operation Invalidate = Flagged with { Value = [2] };
+    private static readonly Operation Acquire = LockOperations.Acquire([1]) with { ExpiresAt = 60_000, ExpiresFromNow = true };
 
     private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
@@ -60,6 +62,48 @@ public sealed class ReserveGuardTests
         Assert.Equal(ReplyStatus.Done, Run(3, Lock));
     }
 
+    [Theory]
+    [InlineData(8, "growth invalidation acquisition renewal removal")]
+    [InlineData(4, "invalidation acquisition renewal removal")]
+    [InlineData(3, "acquisition renewal removal")]
+    [InlineData(2, "renewal removal")]
+    [InlineData(0, "")]
+    public void Each_tier_leaves_a_part_of_the_budget_to_the_higher_ones(long valueMebibytes, string admitted)
+    {
+        Run(2, Acquire, LockKey("held"));
+        Run(3, Flagged);
+        SetBudget(new ReserveBudget(valueMebibytes << 20, (valueMebibytes + 4) << 20));
+        (string Name, Operation Operation, Key Key)[] writes =
+        [
+            ("growth", Flagged, Make.Key),
+            ("invalidation", Invalidate, new Key("absent")),
+            ("acquisition", Acquire, LockKey("free")),
+            ("renewal", LockOperations.Renew([1]) with { ExpiresAt = 60_000, ExpiresFromNow = true }, LockKey("held")),
+            ("removal", Flagged with { Value = new byte[9000] }, Make.Key),
+        ];
+
+        var done = writes.Where((write, i) => Run(4 + (ulong)i, write.Operation, write.Key) == ReplyStatus.Done);
+
+        Assert.Equal(admitted, string.Join(' ', done.Select(write => write.Name)));
+    }
+
+    [Fact]
+    public void Write_cannot_add_more_live_data_than_its_tier_has_left()
+    {
+        SetBudget(new ReserveBudget(5000, 5000));
+
+        Assert.Equal(ReplyStatus.DiskFull, Run(2, Flagged));
+    }
+
+    [Fact]
+    public void Named_lock_does_not_wait_for_a_burst_of_other_writes()
+    {
+        SetBudget(new ReserveBudget(15_000, 15_000));
+
+        Assert.Equal([ReplyStatus.Done, ReplyStatus.Busy], [Run(2, Flagged), Run(3, Flagged)]);
+        Assert.Equal(ReplyStatus.Done, Run(4, Acquire, LockKey("free")));
+    }
+
     [Fact]
     public void Burst_waits_for_the_next_report_after_half_of_the_budget()
     {
@@ -105,6 +149,8 @@ public sealed class ReserveGuardTests
             RunRemotely(Make.Request(4, TransactionStep.CreateFinish(id, null), _owner.Ballot), "client")
         );
     }
+
+    private static Key LockKey(string name) => new(LockNames.ToKey(Make.Bytes(name)));
 
     private ReplyStatus RunRemotely(Request request, string? principal, bool isForwarded = false)
     {

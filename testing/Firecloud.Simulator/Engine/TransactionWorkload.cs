@@ -236,6 +236,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             // The caches are unbounded, because their eviction order depends on hash codes and would make runs nondeterministic.
             Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
             Guesses = new GuessCache(long.MaxValue),
+            GetGrowthBudgetBytes = () => (endpoint as SimNode)?.Coordinator?.GrowthBudgetBytes ?? long.MaxValue,
         };
     }
 
