@@ -147,7 +147,7 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of bytes that can still be stored before the local store is full.</summary>
     public long HeadroomBytes { get; internal set; } = long.MaxValue;
 
-    /// <summary>Gets the bytes that the full stores of the node's cell still offer to commits that do not shrink the data.</summary>
+    /// <summary>Gets the bytes that the stores of the node's cell still offer to commits that do not shrink the data.</summary>
     public long GrowthBudgetBytes { get; internal set; } = long.MaxValue;
 
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>

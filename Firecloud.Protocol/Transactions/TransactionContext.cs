@@ -60,7 +60,7 @@ internal sealed class TransactionContext(
     /// <summary>Gets the source of guesses for undeclared keys, or null if such keys are guessed to be absent.</summary>
     public GuessCache? Guesses { get; init; }
 
-    /// <summary>Gets a function that returns the budget for <see cref="ReserveTier.Growth"/>, as far as the client knows it.</summary>
+    /// <summary>Gets a function that returns the known budget for <see cref="ReserveTier.Growth"/>.</summary>
     public Func<long> GetGrowthBudgetBytes { get; init; } = () => long.MaxValue;
 
     public long NowMs => getNowMs();

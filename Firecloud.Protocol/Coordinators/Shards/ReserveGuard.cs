@@ -31,7 +31,7 @@ internal sealed class ReserveGuard(ProposerContext context)
     /// <summary>Gets a value indicating whether a quorum has a budget for values.</summary>
     public bool HasValueBudget => GetBudgetBytes(ReserveTier.Removal) > 0;
 
-    /// <summary>Gets the bytes that remain for <see cref="ReserveTier.Growth"/>, which are unlimited while a quorum has space.</summary>
+    /// <summary>Gets the budget for <see cref="ReserveTier.Growth"/>, which is unlimited while a quorum has space.</summary>
     public long GrowthBudgetBytes => IsActive ? GetBudgetBytes(ReserveTier.Growth) : long.MaxValue;
 
     /// <summary>

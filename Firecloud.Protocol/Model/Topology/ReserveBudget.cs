@@ -2,7 +2,7 @@ using System.Numerics;
 
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Specifies how much of a <see cref="ReserveBudget"/> a write may use. Each tier may use more than the one before.</summary>
+/// <summary>Specifies how much of a <see cref="ReserveBudget"/> a write may use, in ascending order.</summary>
 internal enum ReserveTier
 {
     /// <summary>A write that does not shrink the live data, such as a delivery to a consumer or a new expiration.</summary>
