@@ -220,13 +220,11 @@ internal sealed class RocksDirectory : IDisposable
     /// less than one eighth of the write buffer size, or if another flush ran recently. Do not call this method while a batch is
     /// being written.
     /// </summary>
-    /// <param name="isUrgent">
-    /// True to flush any eighth of a write buffer immediately, because buffered writes count twice against the reserve.
-    /// </param>
-    public void FlushToReclaimSpace(bool isUrgent)
+    /// <remarks>A full disk also flushes small buffers, because a buffered write counts twice against the reserve.</remarks>
+    public void FlushToReclaimSpace()
     {
         var hasIdleGarbage = _garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay;
-        if (hasIdleGarbage || (isUrgent && _bufferedBytes >= _writeBufferBytes / 8))
+        if (hasIdleGarbage || (Space.IsFull && _bufferedBytes >= _writeBufferBytes / 4))
             Flush();
     }
 

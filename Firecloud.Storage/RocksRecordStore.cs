@@ -314,14 +314,13 @@ internal sealed class RocksRecordStore : IOpenStore
         // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. Keep reporting that
         // the disk is out of space until no flush is pending.
         _isExhausted = space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
-        var budget = _isExhausted && _directory.IsFlushPending ? ReserveBudget.ReadOnly : _directory.MeasureBudget();
-        var isUrgent = budget.GetBytes(ReserveTier.Growth) == 0;
         if (_syncTask.IsCompleted && !_isExhausted)
-            _directory.FlushToReclaimSpace(isUrgent);
+            _directory.FlushToReclaimSpace();
+        var budget = _isExhausted && _directory.IsFlushPending ? ReserveBudget.ReadOnly : _directory.MeasureBudget();
         // Even an exhausted store compacts, because nothing else returns the space of its deleted values.
         if (!budget.IsReadOnly)
         {
-            _directory.Blobs.Poll(isUrgent);
+            _directory.Blobs.Poll(isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
             _directory.Compactor.Poll();
         }
         return new DiskSpaceStatus(IsFull || IsExhausted, IsExhausted, FreeBytes)
