@@ -4,20 +4,18 @@ namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
 /// Remembers the states in which recent transactions have left their undeclared keys, so that the next script can start with the
-/// right guess. Every guess is verified, so a stale entry only causes a second run. The class is thread-safe.
+/// right guess. Every guess is verified, so a stale entry only causes a second run.
 /// </summary>
-/// <param name="maxBytes">The approximate maximum memory usage, in bytes.</param>
-internal sealed class GuessCache(long maxBytes)
+/// <param name="records">The storage, which must be thread-safe.</param>
+internal sealed class GuessCache(ICache<Key, Record> records)
 {
     private const int MaxValueBytes = 256 << 10;
-
-    private readonly ClockCache<Key, Record> _records = new(maxBytes);
 
     /// <summary>Returns the probable state of a key.</summary>
     /// <param name="key">The key.</param>
     /// <param name="absent">The state of an absent key at the current time.</param>
     public OperationResult Guess(Key key, in OperationResult absent) =>
-        _records.Find(key) is { } record && (record.ExpiresAt == 0 || record.ExpiresAt > absent.OwnerWallMs)
+        records.Find(key) is { } record && (record.ExpiresAt == 0 || record.ExpiresAt > absent.OwnerWallMs)
             ? absent with
             {
                 Version = record.Version,
@@ -32,11 +30,15 @@ internal sealed class GuessCache(long maxBytes)
     /// <summary>Stores the state of a key after its transaction has committed.</summary>
     public void Remember(TransactionKey key)
     {
-        _records.Remove(key.Key);
+        records.Remove(key.Key);
         var record = key.Changes.Current;
         // A stale root would make a script fetch pages that no longer exist.
         if (record.Value is not { Length: <= MaxValueBytes } value || ValueKinds.IsTree(record.ValueKind))
             return;
-        _records.Add(key.Key, record.WithVersion(key.HasChanges ? key.NewVersion : key.Read.Version), key.Key.Length + value.Length);
+        records.Add(
+            key.Key,
+            record.WithVersion(key.HasChanges ? key.NewVersion : key.Read.Version),
+            key.Key.Length + value.Length
+        );
     }
 }

@@ -117,7 +117,12 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     public void Guess(Key key, in OperationResult hint)
     {
-        var entry = new Entry(key) { NeedsValue = true, Part = _part, IsUndeclared = true };
+        var entry = new Entry(key)
+        {
+            NeedsValue = true,
+            Part = _part,
+            IsUndeclared = true,
+        };
         _entries[key] = entry;
         var absent = OperationResult.Applied with { OwnerWallMs = _wallMs, ClockUncertaintyMs = _clockUncertaintyMs };
         var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Limits;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -15,11 +16,12 @@ public sealed class RespFairnessTests
     [Fact]
     public async Task FairWorkQueue_alternates_principals_and_drops_closed_flows()
     {
-        using var work = new FairWorkQueue(new(), TimeProvider.System);
+        using var work = new FairWorkQueue(new(), TimeProvider.System) { Parallelism = 1 };
         var (order, closed) = (new List<string>(), new Flow("closed"));
         closed.Close();
         Task[] turns;
-        using (await OccupyAsync(work))
+        using var spareThread = await OccupyAsync(work, Flow.Watches);
+        using (await OccupyAsync(work, Flow.Internal))
         {
             turns = [.. Enumerable.Range(0, 5).Select(_ => RunAsync(new Flow("greedy"))), RunAsync(new Flow("other"))];
             await RunAsync(closed).WaitAsync(MaxWait);
@@ -34,12 +36,25 @@ public sealed class RespFairnessTests
         }
     }
 
-    [Fact]
-    public async Task FairWorkQueue_serves_only_other_principals_while_one_principal_runs_a_long_work_item()
+    [Theory, InlineData("heavy", false), InlineData("light", true)]
+    public async Task FairWorkQueue_pauses_only_while_another_user_sends_requests(string sender, bool pauses)
     {
-        using var work = new FairWorkQueue(new(), TimeProvider.System);
+        using var work = new FairWorkQueue(new(), new FakeTimeProvider()) { Parallelism = 1 };
+        work.OnRequest(new Flow(sender));
+
+        for (var i = 0; i < 3; i++)
+            Assert.True(await work.TakeTurn(new Flow("heavy"), TimeSpan.Zero, spentElsewhere: TimeSpan.FromMilliseconds(1)));
+        await Task.Yield();
+
+        Assert.Equal(pauses, work.PausedTime > TimeSpan.Zero);
+    }
+
+    [Theory, InlineData(1), InlineData(4)]
+    public async Task FairWorkQueue_serves_only_other_principals_while_one_principal_uses_all_its_threads(int parallelism)
+    {
+        using var work = new FairWorkQueue(new(), TimeProvider.System) { Parallelism = parallelism };
         Task own;
-        using (await OccupyAsync(work, isLong: true))
+        using (await OccupyAsync(work, [.. Enumerable.Repeat(Flow.Internal, parallelism)]))
         {
             own = RunAsync(new Flow(Flow.Internal.Principal));
             await Task.WhenAll(RunAsync(new Flow("other")), RunAsync(new Flow("other")));
@@ -177,22 +192,25 @@ public sealed class RespFairnessTests
         );
     }
 
-    // Blocks the work queue's thread until the returned object is disposed.
-    internal static async Task<IDisposable> OccupyAsync(FairWorkQueue work, bool isLong = false)
+    // Blocks all threads of the work queue until the returned object is disposed.
+    internal static Task<IDisposable> OccupyAsync(FairWorkQueue work) =>
+        OccupyAsync(work, [.. Enumerable.Repeat(Flow.Internal, work.Parallelism), Flow.Watches]);
+
+    // Blocks one thread of the work queue for each flow until the returned object is disposed.
+    private static async Task<IDisposable> OccupyAsync(FairWorkQueue work, params Flow[] flows)
     {
-        var (started, occupation) = (
-            new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously),
-            new Occupation()
-        );
-        work.TakeTurn(Flow.Internal, TimeSpan.Zero)
-            .OnCompleted(() =>
-            {
-                if (isLong)
-                    work.MarkTurnAsLong();
-                started.SetResult();
-                occupation.Ended.Task.Wait(MaxWait);
-            });
-        await started.Task.WaitAsync(MaxWait);
+        var occupation = new Occupation();
+        foreach (var flow in flows)
+        {
+            var started = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            work.TakeTurn(flow, TimeSpan.Zero)
+                .OnCompleted(() =>
+                {
+                    started.SetResult();
+                    occupation.Ended.Task.Wait(MaxWait);
+                });
+            await started.Task.WaitAsync(MaxWait);
+        }
         return occupation;
     }
 

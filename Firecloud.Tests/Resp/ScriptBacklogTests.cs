@@ -63,6 +63,22 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Script_runs_again_only_if_another_command_has_changed_its_undeclared_key()
+    {
+        const string Script = "return redis.call('HINCRBY', 'job', 'attempts', 1)";
+        var counters = _cluster.Resp(0).Counters;
+        for (var call = 1; call <= 20; call++)
+            Assert.Equal($":{call}", await _client.EvalAsync(Script, "queue"));
+        // A slow machine can make the clock of a guess too old, which also causes a second run.
+        Assert.InRange(counters.ScriptRuns, 20, 30);
+
+        await _client.ExecuteAsync("HSET", "job", "attempts", "100");
+        var runs = counters.ScriptRuns;
+        Assert.Equal(":101", await _client.EvalAsync(Script, "queue"));
+        Assert.Equal(runs + 2, counters.ScriptRuns);
+    }
+
+    [Fact]
     public Task Script_deletes_more_absent_keys_than_a_transaction_may_write() => TrimAsync(1500);
 
     [Fact, Trait("Category", "Extended")]

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
@@ -29,7 +30,7 @@ internal sealed class GroupExecutor(ServerContext server)
     )
     {
         Pages = new PageCache(AvailableMemory.GetFraction(MaxPageCacheBytes, divisor: 32)),
-        Guesses = new GuessCache(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256)),
+        Guesses = new(new ClockCache<Key, Record>(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256))),
         GetGrowthBudgetBytes = () => server.Node.Counters.GrowthBudgetBytes,
     };
 

@@ -235,7 +235,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             PreferredMode = simulation.Options.PreferredMode,
             // The caches are unbounded, because their eviction order depends on hash codes and would make runs nondeterministic.
             Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
-            Guesses = new GuessCache(long.MaxValue),
+            Guesses = new(new ClockCache<Key, Record>(long.MaxValue)),
             GetGrowthBudgetBytes = () => (endpoint as SimNode)?.Coordinator?.GrowthBudgetBytes ?? long.MaxValue,
         };
     }

@@ -1,10 +1,11 @@
 using System.Collections.Concurrent;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Model;
+namespace Firecloud.Client.Calls;
 
 /// <summary>A thread-safe cache with CLOCK eviction (Corbató 1968).</summary>
 /// <param name="maxBytes">The approximate maximum memory usage, in bytes.</param>
-internal sealed class ClockCache<TKey, TValue>(long maxBytes)
+internal sealed class ClockCache<TKey, TValue>(long maxBytes) : ICache<TKey, TValue>
     where TKey : notnull
     where TValue : class
 {
@@ -26,10 +27,6 @@ internal sealed class ClockCache<TKey, TValue>(long maxBytes)
         return entry.Value;
     }
 
-    /// <summary>Adds an entry unless the cache has one for the key.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="value">The value.</param>
-    /// <param name="bytes">The size of the data to which the key and the value refer.</param>
     public void Add(in TKey key, TValue value, int bytes)
     {
         var entry = new Entry(value, EntryOverheadBytes + bytes);
