@@ -179,7 +179,7 @@ public sealed class FullStorageTests
         services.AddHybridCache();
         await using var provider = services.BuildServiceProvider();
         var cache = provider.GetRequiredService<HybridCache>();
-        IDistributedCache distributed = new FirecloudCache(client, "cache:", TimeProvider.System);
+        var distributed = new FirecloudCache(client, "cache:", TimeProvider.System);
         await cache.SetAsync("stored", "old");
         await distributed.SetStringAsync("plain", "old");
         await SpendGrowthBudgetAsync(cluster);

@@ -143,20 +143,20 @@ public sealed class TlsListenerTests
         connection.Features.Set(slot);
         var transport = new HandshakeTransport(connection, queue);
         await pipe.Writer.WriteAsync(new byte[1]);
-        var read = transport.ReadAsync();
+        var read = transport.ReadAsync().AsTask();
         Assert.True(slot.IsWaitingForNode);
         if (!isFirst)
         {
             queue.RunNext();
             transport.AdvanceTo((await read).Buffer.Start);
             Assert.False(slot.IsWaitingForNode);
-            read = transport.ReadAsync();
+            read = transport.ReadAsync().AsTask();
         }
 
         await closed.CancelAsync();
 
         if (isFirst)
-            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => read.AsTask().WaitAsync(TimeSpan.FromSeconds(30)));
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => read.WaitAsync(TimeSpan.FromSeconds(30)));
         else
         {
             await Task.Run(queue.RunNext).WaitAsync(TimeSpan.FromSeconds(30));
