@@ -25,6 +25,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
+    // Added keys beyond this number are not locked for reading, because the lock of an absent key leaves a tombstone.
+    private const int MaxLockedReads = 1024;
+
     private readonly long _startMs = context.NowMs;
     private int _timeoutMs = timeoutMs;
     private int _lockTimeoutMs = context.LockTimeoutMs;
@@ -111,7 +114,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public void Acquire(TransactionKey key)
     {
         Attempt!.Grow(key);
-        key.IsContended |= MayLockReads && Attempts > MaxOptimisticAttempts && Keys.Count <= MaxKeys;
+        key.IsContended |= MayLockReads && Attempts > MaxOptimisticAttempts && Keys.Count <= MaxLockedReads;
         IsReadOnly = IsReadOnly && !key.MayWrite;
     }
 
