@@ -25,8 +25,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private const int KeysPerTimeout = 4096;
     private const int BytesPerTimeout = 8 << 20;
 
-    // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations, the host
-    // therefore reads undeclared keys on demand.
+    // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations in one
+    // attempt, the host therefore reads undeclared keys on demand.
     private const int MaxEvaluationsWithoutHints = 3;
 
     // The scripts of a job queue take turns, and each can process a large backlog. A worker treats a timeout as a failed job.
@@ -219,7 +219,10 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         {
             var attempt = transaction.Attempt!;
             if (attempt != _lastAttempt)
+            {
                 Workspace.ClearReadFailure();
+                evaluations = 0;
+            }
             _lastAttempt = attempt;
             // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
             // safe because separate commands need not commit atomically.

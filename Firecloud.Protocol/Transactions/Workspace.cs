@@ -19,6 +19,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     public const int MaxKeys = 8 * Transaction.MaxKeys;
 
+    // Each hint costs a round trip, whereas all other guesses of an evaluation are verified together.
+    private const int MaxHints = 256;
+
     // A value of at least this size is discarded if no command needs it.
     private const int MinDiscardedBytes = 256;
 
@@ -41,7 +44,11 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// Gets or sets a value indicating whether the caller should read each undeclared key without a lock and pass the result to
     /// <see cref="Guess"/>.
     /// </summary>
-    public bool WantsHints { get; set; }
+    public bool WantsHints
+    {
+        get => field && _guesses.Count < MaxHints;
+        set;
+    }
 
     /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
     public long WrittenBytes => _commitBytes + _treeBytes;

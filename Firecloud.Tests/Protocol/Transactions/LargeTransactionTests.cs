@@ -104,6 +104,17 @@ public sealed class LargeTransactionTests
         Assert.Equal(commits ? ResultKind.Done : ResultKind.Refused, transaction.Result?.Kind);
     }
 
+    [Fact]
+    public void Workspace_wants_only_a_limited_number_of_hints_in_one_evaluation()
+    {
+        var workspace = new Workspace(_context, payer: null!, TimeoutMs) { WantsHints = true };
+
+        while (workspace.WantsHints && workspace.KeyCount < Workspace.MaxKeys)
+            workspace.Guess(new Key($"{workspace.KeyCount}"), OperationResult.Applied);
+
+        Assert.Equal(256, workspace.KeyCount);
+    }
+
     private static void Write(Transaction transaction, int bytes) =>
         transaction.Keys.ForEach(key => key.Run(Operation.Put(new byte[bytes]), ValueBytes));
 
