@@ -6,7 +6,8 @@
 //
 // The disk counts as full below 3 W plus the pending batch, because two buffers may await a flush while a third is being logged.
 // When the free space reaches the reserve size plus 6 W, the reserve is recreated and the disk no longer counts as full. If the
-// next compaction is larger than the reserve, both thresholds rise by the difference.
+// next compaction is larger than the reserve, both thresholds rise by the difference. They also rise by the space that parallel
+// compactions need.
 //
 // The disk counts as exhausted below 2 W plus the pending batch. The replica then stores no values, because a flush could
 // fail, until the free space reaches 3 W plus the pending batch.
@@ -30,6 +31,7 @@ internal sealed class DiskSpace
     private readonly string _temporaryPath;
     private readonly long _reserveBytes;
     private readonly long _writeBufferBytes;
+    private readonly long _parallelCompactionBytes;
     private readonly Func<long> _getFreeBytes;
     private long _freeBytes;
     private long _compactionShortfallBytes;
@@ -41,12 +43,19 @@ internal sealed class DiskSpace
     /// Checks the free disk space and, if there is enough, creates a file that reserves space for use when the disk fills up.
     /// Tests can supply a function that simulates the free space.
     /// </summary>
-    public DiskSpace(string directory, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
+    public DiskSpace(
+        string directory,
+        long reserveBytes,
+        long writeBufferBytes,
+        long parallelCompactionBytes,
+        Func<long>? free = null
+    )
     {
         _path = Path.Combine(directory, ReserveFileName);
         _temporaryPath = Path.Combine(directory, TemporaryFileName);
         _reserveBytes = reserveBytes;
         _writeBufferBytes = writeBufferBytes;
+        _parallelCompactionBytes = parallelCompactionBytes;
         _getFreeBytes = free ?? CreateFreeSpaceQuery(directory);
         File.Delete(_temporaryPath);
         if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)
@@ -74,7 +83,12 @@ internal sealed class DiskSpace
 
     private long LowThresholdBytes => 3 * _writeBufferBytes;
 
-    private long FullThresholdBytes => LowThresholdBytes + Interlocked.Read(ref _compactionShortfallBytes);
+    private long FullThresholdBytes =>
+        LowThresholdBytes + _parallelCompactionBytes + Interlocked.Read(ref _compactionShortfallBytes);
+
+    /// <summary>Returns the size of the disk that holds a directory, or 0 if the disk cannot be queried.</summary>
+    public static long GetTotalBytes(string directory) =>
+        Query(new DriveInfo(Path.GetFullPath(directory)), disk => disk.TotalSize);
 
     /// <summary>Keeps enough space free for a compaction of the given size.</summary>
     public void ExpectCompaction(long bytes) =>
@@ -127,17 +141,19 @@ internal sealed class DiskSpace
     private static Func<long> CreateFreeSpaceQuery(string directory)
     {
         var disk = new DriveInfo(Path.GetFullPath(directory));
-        return () =>
+        return () => Query(disk, static disk => disk.AvailableFreeSpace);
+    }
+
+    private static long Query(DriveInfo disk, Func<DriveInfo, long> getBytes)
+    {
+        try
         {
-            try
-            {
-                return disk.AvailableFreeSpace;
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-            {
-                return 0; // Treat a disk that cannot be queried as full.
-            }
-        };
+            return getBytes(disk);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return 0; // Treat a disk that cannot be queried as full.
+        }
     }
 
     private bool TryCreateReserve()

@@ -8,11 +8,21 @@ namespace Firecloud.Storage;
 /// </summary>
 internal static class OpenFiles
 {
-    /// <summary>
-    /// Gets the maximum number of table and blob files that a store keeps open, which is a quarter of the process limit, clamped
-    /// to the range 20 to 512.
-    /// </summary>
-    public static int StoreLimit { get; } = (int)Math.Clamp(GetLimit() / 4, 20, 512);
+    private const int MinStoreLimit = 20;
+    private const int StoreLimitIfUnknown = 512;
+
+    // RocksDB's reader of an open file takes native memory. This ratio keeps the readers to a few percent of the memory.
+    private const int MemoryBytesPerFile = 256 << 10;
+
+    /// <summary>Gets the maximum number of table and blob files that a store keeps open.</summary>
+    public static int StoreLimit { get; } = GetStoreLimit(GetLimit(), GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+
+    /// <summary>Returns the store's share of the process limit, which is a quarter if the memory suffices.</summary>
+    public static int GetStoreLimit(long processLimit, long memoryBytes)
+    {
+        var share = processLimit == int.MaxValue ? StoreLimitIfUnknown : processLimit / 4;
+        return (int)Math.Max(MinStoreLimit, Math.Min(share, memoryBytes / MemoryBytesPerFile));
+    }
 
     /// <summary>
     /// Returns the soft limit on open files (<c>ulimit -n</c>), or <see cref="int.MaxValue"/> if the limit is unknown, as on

@@ -44,6 +44,7 @@ internal sealed class RocksDirectory : IDisposable
         var syncMarker = StoreDirectory.Prepare(_directory, isReadOnly);
         try
         {
+            options = options.FitToDisk(DiskSpace.GetTotalBytes(_directory));
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
             Keys = new RocksKeyOrder(this, _db, options);
@@ -54,7 +55,7 @@ internal sealed class RocksDirectory : IDisposable
             ThrowIfTruncated();
             if (isReadOnly)
                 return;
-            Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes);
+            Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes, options.ParallelCompactionBytes);
             if (_syncMarker.Number < LastSyncedBatch)
                 // Update the last synced batch in the marker file, because opening the database has made all batches replayed
                 // from the write-ahead log durable.

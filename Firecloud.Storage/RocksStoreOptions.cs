@@ -52,6 +52,14 @@ internal sealed record RocksStoreOptions
     internal long MaxCompactionBytes => 4 * WriteBufferBytes;
 
     /// <summary>
+    /// Gets the maximum number of compactions that run at a time. RocksDB starts a second one only when the first falls behind.
+    /// </summary>
+    internal int ParallelCompactions { get; init; } = 1;
+
+    /// <summary>Gets the free space that parallel compactions need in addition to the reserve, in bytes.</summary>
+    internal long ParallelCompactionBytes => (ParallelCompactions - 1) * MaxCompactionBytes;
+
+    /// <summary>
     /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
     /// lets deletes continue for longer. The minimum is three times the write buffer size, which covers two buffers that await a
     /// flush and the log of a third. The default is at least 128 MiB, and leaves room for a compaction when values have used
@@ -108,4 +116,11 @@ internal sealed record RocksStoreOptions
     /// The same delay separates the compactions that <see cref="GarbageCompactor"/> starts for large values.
     /// </summary>
     internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
+
+    /// <summary>Returns these options with only as many parallel compactions as fit into one percent of a disk.</summary>
+    internal RocksStoreOptions FitToDisk(long diskBytes) =>
+        this with
+        {
+            ParallelCompactions = (int)Math.Min(ParallelCompactions, 1 + (diskBytes / 100 / MaxCompactionBytes)),
+        };
 }

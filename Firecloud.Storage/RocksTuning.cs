@@ -11,8 +11,9 @@ internal static class RocksTuning
     private const int DeletionWindow = 32_768;
     private const double DeletionRatio = 0.75;
 
-    // Split the block cache into four shards instead of RocksDB's default of 64. A block larger than a shard is never cached, so
-    // small shards would exclude large values. Four shards are enough, because few threads use the cache.
+    // Split the caches into four shards instead of RocksDB's default of 64. A block larger than a shard is never cached, so
+    // small shards would exclude large values, and a small shard of open files overflows long before the limit is reached. Four
+    // shards are enough, because few threads use the caches.
     private const int CacheShardBits = 2;
     private const int TwoLevelIndexType = 2;
     private const ulong MetadataBlockBytes = 4096;
@@ -75,8 +76,11 @@ internal static class RocksTuning
             .SetTargetFileSizeBase((ulong)options.MaxCompactionBytes / FilesPerCompaction)
             .SetMaxBytesForLevelBase((ulong)options.MaxCompactionBytes)
             .SetMaxOpenFiles(OpenFiles.StoreLimit)
+            .SetTableCacheNumShardbits(CacheShardBits)
             .SetMaxLogFileSize(1 << 20)
             .SetKeepLogFileNum(4);
+        // One job flushes, and the others compact.
+        native.rocksdb_options_set_max_background_jobs(database.Handle, 1 + options.ParallelCompactions);
         // By default, one small file of deletes can overlap the whole last level, and a full disk has no space to merge them.
         native.rocksdb_options_set_max_compaction_bytes(database.Handle, (ulong)options.MaxCompactionBytes);
         // Enable a Bloom filter for the write buffer (memtable). Most keys are not in the buffer, and without the filter,

@@ -6,6 +6,7 @@ using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -41,9 +42,12 @@ internal sealed class NodeSettings
         };
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
+        var hasMemoryLimit = reader.ReadLongBytes("advanced.coordinator.memory", 0, 1L << 40) > 0;
+        var cacheScale = hasMemoryLimit ? 1 : AvailableMemory.CacheScale;
+        var maxCachedKeys = reader.ReadInt("advanced.coordinator.max-cached-keys", 0, 100_000_000);
         Proposer = new ProposerLimits(
             MaxInFlightCalls: 65_536,
-            reader.ReadInt("advanced.coordinator.max-cached-keys", 16, 100_000_000),
+            maxCachedKeys == 0 ? 100_000 * cacheScale : maxCachedKeys,
             reader.ReadInt("advanced.coordinator.max-retransmit-backlog", 0, 10_000_000),
             reader.ReadMilliseconds("advanced.coordinator.retransmit-after", 20, 60_000),
             ReadQuorumTimeoutMs: 30,
@@ -56,6 +60,7 @@ internal sealed class NodeSettings
             HedgeAfterMs = reader.ReadMilliseconds("advanced.coordinator.hedge-after", 0, 10_000),
             HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2, // A held request must not be retried.
             MaxMemoryBytes = reader.ReadMemoryLimit("advanced.coordinator.memory", 256 << 20),
+            CacheScale = cacheScale,
         };
         MaxGateways = reader.ReadInt("advanced.coordinator.max-gateways", 16, 10_000_000);
         FrameSize = reader.ReadBytes("advanced.frame-size", 1024, 1 << 20);

@@ -15,6 +15,12 @@ internal sealed class StorageSettings
     // Subtracted from the default store limit (half of the heap), so that a small heap still fits the buffers of a busy node.
     private const long HeapReserveBytes = 48 * MiB;
 
+    // A node needs about one processor to receive and to store this many bytes per second.
+    private const long CompactionRatePerProcessor = 64 * MiB;
+
+    private const long MemoryBytesPerCompaction = 512 * MiB;
+    private const int MaxParallelCompactions = 4;
+
     // A spare node has no member index, so {node} in storage.data-dir expands to its address.
     internal StorageSettings(ConfigReader reader, Configuration configuration, int self, bool isSpare)
     {
@@ -56,6 +62,10 @@ internal sealed class StorageSettings
                 $"too small. Use at least 3 times the write buffer size ({3 * writeBufferBytes} B), or 0 for the default."
             );
         }
+        var compactionRate =
+            reader.ReadString("advanced.storage.compaction-rate") == "auto"
+                ? CompactionRatePerProcessor * Environment.ProcessorCount
+                : ReadRate(reader, "advanced.storage.compaction-rate");
         StoreOptions = new RocksStoreOptions
         {
             DataDirectory = ResolveSymbolicLink(Path.GetFullPath(directory)),
@@ -65,7 +75,8 @@ internal sealed class StorageSettings
             BlockCacheBytes = reader.ReadMemoryLimit("storage.block-cache", TiB),
             WriteBufferBytes = writeBufferBytes,
             ReserveBytes = reserveBytes,
-            CompactionBytesPerSecond = ReadRate(reader, "advanced.storage.compaction-rate"),
+            CompactionBytesPerSecond = compactionRate,
+            ParallelCompactions = GetParallelCompactions(Environment.ProcessorCount, AvailableMemory.Bytes),
             ScrubBytesPerSecond = ReadRate(reader, "advanced.storage.scrub-rate"),
         };
     }
@@ -92,6 +103,10 @@ internal sealed class StorageSettings
     /// </summary>
     internal IReadOnlyList<string> GetMovedAsideDirectories() => IsOnDisk ? StoreDirectory.GetMovedAside(DataDirectory) : [];
 
+    /// <summary>Returns the number of compactions that a machine can run at a time. They get half of the processors.</summary>
+    internal static int GetParallelCompactions(int processors, long memoryBytes) =>
+        (int)Math.Clamp(Math.Min(processors / 2, memoryBytes / MemoryBytesPerCompaction), 1, MaxParallelCompactions);
+
     // Resolves a symbolic link. A corrupt store must be renamed and recreated on the disk that the link points to, not next to
     // the link.
     private static string ResolveSymbolicLink(string directory)
@@ -106,5 +121,5 @@ internal sealed class StorageSettings
     private static long ReadRate(ConfigReader reader, string key) =>
         reader.ReadLongBytes(key, 0, TiB) is var rate && rate is 0 or >= MiB
             ? rate
-            : throw reader.InvalidSetting(key, $"{rate} B", $"too low. Use 0, or at least {MiB} B (1 MiB) per second.");
+            : throw reader.InvalidSetting(key, $"{rate} B", $"must be 0, or at least {MiB} B (1 MiB) per second.");
 }

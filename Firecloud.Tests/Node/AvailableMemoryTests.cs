@@ -11,4 +11,13 @@ public class AvailableMemoryTests
     [InlineData(1 << 20, 1 << 20)]
     public void Default_memory_budget_is_limited_to_a_share_of_the_available_memory(long available, long share) =>
         Assert.Equal(share, AvailableMemory.GetFraction(256 << 20, divisor: 8, available));
+
+    [Theory]
+    [InlineData(192, 1)]
+    [InlineData(7_800, 1)]
+    [InlineData(15_700, 2)]
+    [InlineData(63_000, 8)]
+    [InlineData(1_000_000, 8)]
+    public void CacheScale_follows_the_memory_within_its_bounds(long availableMiB, int scale) =>
+        Assert.Equal(scale, AvailableMemory.GetCacheScale(availableMiB << 20));
 }

@@ -7,6 +7,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
+using Firecloud.Transport.Runtime;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;
@@ -20,6 +21,31 @@ public class NodeSettingsTests
     [Fact]
     public void Protocol_tests_use_the_default_limits_of_the_proposer() =>
         Assert.Equal(OwnerHarness.ProductionLimits, Read("firecloud.advanced.coordinator.memory = 256 MiB").Proposer);
+
+    [Fact]
+    public void Key_cache_grows_with_the_machine_unless_it_is_configured()
+    {
+        var scale = AvailableMemory.CacheScale;
+        var limits = Read("").Proposer;
+        Assert.Equal((100_000 * scale, scale), (limits.MaxCachedKeys, limits.CacheScale));
+        Assert.Equal(500, Read("firecloud.advanced.coordinator.max-cached-keys = 500").Proposer.MaxCachedKeys);
+    }
+
+    [Fact]
+    public void Compaction_rate_follows_the_processors_unless_it_is_configured()
+    {
+        Assert.Equal((64L << 20) * Environment.ProcessorCount, Read("").Storage.StoreOptions.CompactionBytesPerSecond);
+        Assert.Equal(0, Read("firecloud.advanced.storage.compaction-rate = 0").Storage.StoreOptions.CompactionBytesPerSecond);
+    }
+
+    [Theory]
+    [InlineData(1, 16_384, 1)]
+    [InlineData(2, 16_384, 1)]
+    [InlineData(4, 16_384, 2)]
+    [InlineData(64, 16_384, 4)]
+    [InlineData(64, 192, 1)]
+    public void Parallel_compactions_follow_the_processors_and_the_memory(int processors, long memoryMiB, int compactions) =>
+        Assert.Equal(compactions, StorageSettings.GetParallelCompactions(processors, memoryMiB << 20));
 
     [Fact]
     public void StorageSettings_follows_symbolic_links_to_the_data_directory()

@@ -115,6 +115,21 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
+    public void DiskSpace_keeps_the_space_of_parallel_compactions_free_without_adding_it_to_the_budget()
+    {
+        const long parallelBytes = 8 * WriteBufferBytes;
+        var space = new DiskSpace(_directory, ReserveBytes, WriteBufferBytes, parallelBytes, () => FreeBytes);
+        _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes + parallelBytes;
+        space.Refresh(0);
+        Assert.False(space.IsFull);
+
+        space.Refresh(1);
+
+        Assert.Equal((true, false), (space.IsFull, space.IsExhausted));
+        Assert.Equal(ReserveBytes / 2, space.MeasureBudget(0, bufferedBytes: 0, isCompacting: false).ValueBytes);
+    }
+
+    [Fact]
     public void Budget_counts_buffered_writes_but_not_the_output_of_a_running_compaction()
     {
         _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes;
@@ -139,5 +154,5 @@ public sealed class DiskSpaceTests : IDisposable
             BlobCollector.GetAgeCutoff(100, 3000L << 20, 100 << 20, 200 << 20, 0, isCollecting: false, isUrgent);
     }
 
-    private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, () => FreeBytes);
+    private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, parallelCompactionBytes: 0, () => FreeBytes);
 }

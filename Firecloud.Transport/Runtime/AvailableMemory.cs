@@ -6,8 +6,20 @@ namespace Firecloud.Transport.Runtime;
 internal static class AvailableMemory
 {
     private const long MiB = 1 << 20;
+    private const long BytesPerCacheScale = 8L << 30;
+
+    // The garbage collector has to mark every cached object, so caches on the managed heap must not grow without a limit.
+    private const int MaxCacheScale = 8;
 
     public static long Bytes { get; } = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+
+    /// <summary>Gets the factor by which the caches on the managed heap exceed their sizes on a small machine.</summary>
+    public static int CacheScale { get; } = GetCacheScale(Bytes);
+
+    /// <summary>Returns the <see cref="CacheScale"/> for an amount of memory.</summary>
+    /// <remarks>The result is rounded, because a machine reports slightly less than its nominal memory.</remarks>
+    public static int GetCacheScale(long availableBytes) =>
+        (int)Math.Clamp(Math.Round((double)availableBytes / BytesPerCacheScale), 1, MaxCacheScale);
 
     /// <summary>
     /// Returns a default size in bytes: a fraction of the available memory, clamped between 1 MiB and an upper limit.

@@ -29,7 +29,7 @@ internal sealed class ProposerContext
         Boot = boot;
         Limits = limits;
         Rules = rules;
-        Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4);
+        Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4 * limits.CacheScale);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
         DelayedAccepts = new DelayedAccepts(configuration.Votes.AllMembers, self, limits.AcceptDelayMs);
         Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);

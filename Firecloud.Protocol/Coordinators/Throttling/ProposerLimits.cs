@@ -43,6 +43,12 @@ internal sealed record ProposerLimits(
     public long MaxMemoryBytes { get; init; } = long.MaxValue;
 
     /// <summary>
+    /// Gets the factor by which the cached records may exceed their share of <see cref="MaxMemoryBytes"/>. The other shares do
+    /// not grow with the machine, because they bound queues, and longer queues only add delay.
+    /// </summary>
+    public int CacheScale { get; init; } = 1;
+
+    /// <summary>
     /// Gets the minimum delay before a Prepare, Read or Confirm call is hedged, in milliseconds. A call is first sent to a
     /// minimal quorum, and hedging sends it to the remaining members. If the delay is 0, calls go to all members immediately.
     /// </summary>

@@ -16,7 +16,7 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="server">The server whose node executes the operations.</param>
 internal sealed class GroupExecutor(ServerContext server)
 {
-    private const int MaxPageCacheBytes = 64 << 20;
+    private const long BasePageCacheBytes = 64 << 20;
     private const int MaxGuessCacheBytes = 256 << 20;
 
     private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
@@ -29,7 +29,7 @@ internal sealed class GroupExecutor(ServerContext server)
         () => server.Node.Cells.Placement.Map
     )
     {
-        Pages = new PageCache(AvailableMemory.GetFraction(MaxPageCacheBytes, divisor: 32)),
+        Pages = new PageCache(AvailableMemory.GetFraction(BasePageCacheBytes * AvailableMemory.CacheScale, divisor: 32)),
         Guesses = new(new ClockCache<Key, Record>(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256))),
         GetGrowthBudgetBytes = () => server.Node.Counters.GrowthBudgetBytes,
     };

@@ -33,6 +33,20 @@ public class MemoryBoundsTests
     }
 
     [Fact]
+    public void CacheScale_multiplies_the_share_of_the_key_cache()
+    {
+        var limits = OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit, CacheScale = 3 };
+        var owner = new OwnerHarness(limits: limits).BecomeOwner();
+        for (var i = 1ul; i <= 200; i++)
+        {
+            owner.Submit(i, Make.Put(Value), new Key($"k{i}"));
+            owner.DeliverAll();
+        }
+        owner.Flush();
+        Assert.InRange(owner.Proposer.Context.Cache.Bytes, MemoryLimit / 2, 3 * MemoryLimit / 4);
+    }
+
+    [Fact]
     public void Retransmit_backlog_uses_at_most_a_quarter_of_the_memory_limit()
     {
         for (var i = 1ul; i <= 200; i++)
