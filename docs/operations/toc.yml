@@ -1,5 +1,7 @@
 - name: Deployment
   href: deployment.md
+- name: Sizing
+  href: sizing.md
 - name: Kubernetes
   href: kubernetes.md
 - name: Migrating from Redis or etcd
