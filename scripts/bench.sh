@@ -11,12 +11,12 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
        scripts/bench.sh publish    run the suites of docs/benchmarks/results.md, and update that page and the README
 
   results           compare with etcd, Redis and Garnet
+  applications      compare BullMQ, Hangfire, sessions and Akka.Persistence with Redis or PostgreSQL
   versions COMMIT   compare this build with the build of another commit
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
-  persistence       compare the Akka.Persistence journal with PostgreSQL
 
-Other suites: overload, latency, transactions, growth, ranges, scripts, collections, queues, streams, cells, watch, locks,
+Other suites: overload, latency, transactions, growth, ranges, scripts, collections, streams, cells, watch, locks,
 telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
@@ -31,9 +31,10 @@ case "${1:-}" in
         publish() {
             FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" --seconds 5 || { status=$?; [[ $status == 1 ]] || exit "$status"; }
         }
-        for suite in results transactions collections queues streams persistence; do
+        for suite in results transactions collections streams; do
             publish "$suite" --rounds 3 --warm 30 --max-warm 60
         done
+        publish applications
         publish cells
         publish bulk --ttl-seconds 0
         exit "$status" ;;

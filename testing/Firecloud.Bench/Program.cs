@@ -1,11 +1,11 @@
 using System.CommandLine;
 using System.Globalization;
+using Firecloud.Bench.Applications;
 using Firecloud.Bench.Bulk;
 using Firecloud.Bench.Cells;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Latency;
 using Firecloud.Bench.Locks;
-using Firecloud.Bench.Persistence;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
@@ -19,6 +19,7 @@ if (args is [LockCallers.CommandName, var address, var endAt])
 Suite[] suites =
 [
     ResultsBench.Suite,
+    ApplicationsBench.Suite,
     VersionsBench.Suite,
     BulkBench.Suite,
     AbuseBench.Suite,
@@ -29,9 +30,7 @@ Suite[] suites =
     RangesBench.Suite,
     ScriptsBench.Suite,
     CollectionsBench.Suite,
-    QueuesBench.Suite,
     StreamsBench.Suite,
-    PersistenceBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
     LocksBench.Suite,

@@ -1,7 +1,6 @@
-// Usage: node bull_jobs.mjs PORT (work FILE | enqueue COUNT | measure SECONDS). JobQueueTests and QueuesBench run this script.
+// Usage: node bull_jobs.mjs PORT (work FILE | enqueue COUNT). JobQueueTests runs this script.
 import { appendFileSync } from 'node:fs';
 import Queue from 'bull';
-import { measureJobRate } from './job_rate.mjs';
 
 const [port, role, argument] = process.argv.slice(2);
 const queue = new Queue('jobs', { redis: { host: '127.0.0.1', port: Number(port) } });
@@ -9,10 +8,6 @@ const queue = new Queue('jobs', { redis: { host: '127.0.0.1', port: Number(port)
 if (role === 'work') {
   queue.on('error', (error) => console.error(error.message));
   queue.process(8, async (job) => appendFileSync(argument, `${job.data.number}\n`));
-} else if (role === 'measure') {
-  const add = () => queue.add({}, { removeOnComplete: true });
-  console.log(await measureJobRate(Number(argument), add, queue, () => queue.process(8, async () => {})));
-  await queue.close();
 } else {
   const last = Number(argument);
   for (let number = 1; number < last; number++) await queue.add({ number }, { removeOnComplete: true });

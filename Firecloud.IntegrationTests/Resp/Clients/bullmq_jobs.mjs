@@ -1,9 +1,9 @@
-// Usage: node bullmq_jobs.mjs (PORT | URL) (work FILE | enqueue COUNT | measure SECONDS).
-// StreamFailoverTests and StreamsBench run this script.
+// Usage: node bullmq_jobs.mjs (PORT | URL) (work FILE | enqueue COUNT | measure WORKERS).
+// StreamFailoverTests and BullMqLoad run this script.
 import { appendFileSync } from 'node:fs';
+import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Queue, Worker } from 'bullmq';
-import { measureJobRate } from './job_rate.mjs';
 
 const [server, role, argument] = process.argv.slice(2);
 const connection = Number(server) ? { host: '127.0.0.1', port: Number(server) } : { url: server };
@@ -19,11 +19,23 @@ if (role === 'work') {
   const record = async (job) => appendFileSync(argument, `${job.data.number}\n`);
   for (let i = 0; i < 8; i++) new Worker('jobs', record, { connection }).on('error', (error) => console.error(error.message));
 } else if (role === 'measure') {
-  const worker = new Worker('jobs', async () => {}, { connection, concurrency: 8, autorun: false });
-  const add = () => queue.add('empty', {}, { removeOnComplete: true });
-  console.log(await measureJobRate(Number(argument), add, worker, () => worker.run()));
-  await worker.close();
-  await queue.close();
+  // Each line of the input starts a run of that many milliseconds, which prints the number of its jobs. A new job replaces each
+  // completed one, so that 64 jobs are in the queue until the time is up.
+  const worker = new Worker('jobs', async () => {}, { connection, concurrency: Number(argument) });
+  let [end, added, completed] = [0, 0, 0];
+  const add = () => {
+    added++;
+    queue.add('empty', {}, { removeOnComplete: true });
+  };
+  worker.on('completed', () => {
+    if (performance.now() < end) add();
+    if (++completed === added) console.log(`${completed}`);
+  });
+  for await (const milliseconds of createInterface({ input: process.stdin })) {
+    [end, added, completed] = [performance.now() + Number(milliseconds), 0, 0];
+    while (added < 64) add();
+  }
+  process.exit();
 } else {
   const count = Number(argument);
   let last = 0;

@@ -3,12 +3,16 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>A running store under test, together with the client used to access it.</summary>
-internal interface IBenchmarkStore : IAsyncDisposable
+/// <summary>The running servers of a store.</summary>
+internal interface IServerGroup : IAsyncDisposable
 {
     /// <summary>Gets the server processes. The list is empty if the store runs inside this process.</summary>
     IReadOnlyList<ServerProcess> Servers { get; }
+}
 
+/// <summary>A running store under test, together with the client used to access it.</summary>
+internal interface IBenchmarkStore : IServerGroup
+{
     /// <summary>Opens the given number of client connections.</summary>
     Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
 }

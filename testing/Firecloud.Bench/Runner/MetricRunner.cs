@@ -55,7 +55,7 @@ internal sealed class MetricRunner(StoreManager stores, Plan plan)
             return;
         PrintLine($"Warming up {cluster.Key.Title}");
         var store = await stores.ActivateAsync(loads[0].Contender);
-        var compilers = new CompilerActivity((store as IBenchmarkStore)?.Servers ?? []);
+        var compilers = new CompilerActivity((store as IServerGroup)?.Servers ?? []);
         var limit = _clock.Elapsed + TimeSpan.FromSeconds(plan.MaxWarmSeconds);
         var end = _clock.Elapsed + TimeSpan.FromSeconds(cluster.Key.WarmsUpQuickly ? plan.WarmSeconds / 5 : plan.WarmSeconds);
         var isQuiet = false;

@@ -36,6 +36,9 @@ internal sealed record Suite(string Name, string Description, Plan Defaults, Fun
     /// <summary>Gets the command-line options that only this suite has.</summary>
     public IReadOnlyList<Option> Options { get; init; } = [];
 
+    /// <summary>Gets the function that creates a table to print before the report, or null if there is none.</summary>
+    public Func<Report, Table>? CreateDetails { get; init; }
+
     /// <summary>Gets the action that writes a complete report to the documentation, or null if there is none.</summary>
     public Action<Report>? Publish { get; init; }
 

@@ -62,6 +62,8 @@ internal static class SuiteCommand
         await using var stores = new StoreManager(suite.PausesIdleStores);
         var samples = await new MetricRunner(stores, plan).RunAsync(rows.SelectMany(row => row.Metrics), stop);
         var report = new Report(rows, samples, conditions);
+        if (suite.CreateDetails is not null)
+            Console.Write($"\n{suite.CreateDetails(report).ToText()}");
         Console.WriteLine($"\n{report.ToTable().ToText()}\n{report.Summary}\n{conditions}");
         if (Environment.GetEnvironmentVariable("FIRECLOUD_PUBLISH") == "1") // Set by scripts/bench.sh publish.
             suite.Publish?.Invoke(report);

@@ -12,6 +12,7 @@ internal sealed record User(string Name, string Rights)
     public static readonly User Writer = new("writer", "write app:");
     public static readonly User Reader = new("reader", "read");
     public static readonly User Victim = new("victim", "write");
+    public static readonly User Application = new("application", "write");
 
     public static readonly User[] All = [Admin, Writer, Reader, Victim];
 

@@ -6,14 +6,14 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Suites;
 
-/// <summary>Compares XADD with RPUSH, a long stream with a short one, and BullMQ on Firecloud with BullMQ on Redis.</summary>
+/// <summary>Compares XADD with RPUSH, and a long stream with a short one.</summary>
 internal static class StreamsBench
 {
     public static readonly Suite Suite = new(
         "streams",
-        "Measure XADD compared with RPUSH, XADD on a stream with --keys entries, and BullMQ compared with Redis.",
+        "Measure XADD compared with RPUSH, and XADD on a stream with --keys entries.",
         new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 30) { Keys = 1_000_000, MaxWarmSeconds = 50 },
-        plan => [.. CreateAppendRows(plan.Keys), .. JobMetrics.CompareWithRedis("bullmq", "BullMQ 6")]
+        plan => CreateAppendRows(plan.Keys)
     )
     {
         Publish = PageSection.OfResults("streams").WriteReport,

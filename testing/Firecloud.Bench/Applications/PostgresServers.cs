@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Npgsql;
 
-namespace Firecloud.Bench.Persistence;
+namespace Firecloud.Bench.Applications;
 
 /// <summary>Runs a PostgreSQL primary and one synchronous standby, which both sync a commit before it is acknowledged.</summary>
 internal sealed class PostgresServers : IAsyncDisposable

@@ -4,20 +4,14 @@ using Akka.Actor;
 using Akka.Persistence;
 using Akka.Persistence.Journal;
 
-namespace Firecloud.Bench.Persistence;
+namespace Firecloud.Bench.Applications;
 
 /// <summary>A persistent actor that writes numbered events, and verifies them when it recovers.</summary>
 internal sealed class Entity(string id, TaskCompletionSource<long> recovered) : UntypedPersistentActor
 {
-    /// <summary>
-    /// The number of leading characters of an entity ID that do not affect its events. Events can therefore be copied between
-    /// entities whose IDs differ only in those characters.
-    /// </summary>
-    public const int IgnoredIdLength = 16;
-
     private const int EventBytes = 100;
 
-    private readonly int _idHash = id[IgnoredIdLength..].GetHashCode(StringComparison.Ordinal);
+    private readonly int _idHash = id.GetHashCode(StringComparison.Ordinal);
     private TaskCompletionSource<long> _result = recovered;
     private long _events;
 

@@ -1,10 +1,10 @@
 using Akka.Hosting;
 using Akka.Persistence.Sql;
 
-namespace Firecloud.Bench.Persistence;
+namespace Firecloud.Bench.Applications;
 
-/// <summary>An application that uses Akka.Persistence.Sql with its default settings.</summary>
-internal sealed class SqlApplication(PostgresServers postgres) : Application(akka => AddPlugin(akka, postgres.ConnectionString))
+/// <summary>Persistent actors that use Akka.Persistence.Sql with its default settings.</summary>
+internal sealed class SqlActors(PostgresServers postgres) : PersistentActors(akka => AddPlugin(akka, postgres.ConnectionString))
 {
     // Query the table directly, because an Akka read journal would keep polling the database during later runs.
     protected override async Task<long> CountTaggedAsync(string tag) =>

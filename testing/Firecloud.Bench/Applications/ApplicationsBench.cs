@@ -1,0 +1,122 @@
+using Firecloud.Bench.Runner;
+
+namespace Firecloud.Bench.Applications;
+
+/// <summary>Compares applications on a secured cluster with the same applications on Redis or PostgreSQL.</summary>
+internal static class ApplicationsBench
+{
+    public static readonly Suite Suite = new(
+        "applications",
+        "Measure BullMQ, Hangfire, ASP.NET Core sessions and Akka.Persistence, compared with Redis or PostgreSQL.",
+        new Plan(Rounds: 3, Seconds: 2, WarmSeconds: 60) { MaxWarmSeconds = 110 },
+        _ => CreateRows()
+    )
+    {
+        CreateDetails = CreateCostTable,
+        Publish = Publish,
+    };
+
+    private const int Entities = 100;
+    private const int ReplayedEvents = 10_000;
+
+    private static readonly Contender Cluster = new("Firecloud", async stores =>
+        await SecureCluster.StartAsync(stores.CreateDirectory())
+    );
+
+    private static readonly Contender Redis = new("Redis, one synced server", async stores =>
+        await SecureRedis.StartAsync(stores.CreateDirectory())
+    )
+    {
+        UnsupportedReason = ExternalProgram.Redis.UnsupportedReason,
+        WarmsUpQuickly = true,
+    };
+
+    private static readonly Contender PostgresProcesses = new("PostgreSQL servers", async _ =>
+        await PostgresServers.StartAsync()
+    );
+
+    private static readonly Contender Postgres = new("PostgreSQL", async stores =>
+        await new SqlActors((PostgresServers)await stores.GetOrStartAsync(PostgresProcesses)).StartAsync()
+    )
+    {
+        UnsupportedReason = PostgresServers.UnsupportedReason,
+        WarmsUpQuickly = true,
+    };
+
+    private delegate Task<Sample> Load<in TTarget>(TTarget target, WorkMeter meter, TimeSpan time);
+
+    private static Row[] CreateRows() =>
+        [
+            CompareBullMq(workers: 8),
+            CompareBullMq(workers: 64),
+            CompareWithRedis("hangfire", "Hangfire jobs", HangfireLoad.MeasureAsync),
+            CompareWithRedis("sessions", "requests that read a session", (endpoint, meter, time) =>
+                SessionLoad.MeasureAsync(endpoint, meter, time, changes: false)
+            ),
+            CompareWithRedis("sessions", "requests that change a session", (endpoint, meter, time) =>
+                SessionLoad.MeasureAsync(endpoint, meter, time, changes: true)
+            ),
+            CompareWithPostgres("persist", "persisted events", (actors, meter, time) =>
+                actors.PersistAsync(Entities, tag: null, meter, time)
+            ),
+            CompareWithPostgres("tagged", "persisted events with one tag", (actors, meter, time) =>
+                actors.PersistAsync(Entities, tag: Guid.NewGuid().ToString("N")[..8], meter, time)
+            ),
+            CompareWithPostgres("replay", "replayed events", (actors, meter, time) =>
+                actors.ReplayAsync(ReplayedEvents, meter, time)
+            ),
+        ];
+
+    private static Row CompareBullMq(int workers) =>
+        CompareWithRedis(
+            "bullmq",
+            $"BullMQ jobs, {workers} workers",
+            (endpoint, meter, time) => BullMqLoad.MeasureAsync(endpoint, meter, time, workers),
+            BullMqLoad.UnsupportedReason
+        );
+
+    private static Row CompareWithRedis(string id, string title, Load<SecureEndpoint> load, string? unsupportedReason = null)
+    {
+        var measured = Metric.Create<SecureCluster>(title, Cluster, (cluster, time) => load(cluster.Master, cluster.Meter, time));
+        var reference = Metric.Create<SecureRedis>(title, Redis, (redis, time) => load(redis.Endpoint, WorkMeter.RateOnly, time));
+        return Row.Ratio(
+            id,
+            measured with
+            {
+                UnsupportedReason = unsupportedReason,
+            },
+            reference with
+            {
+                UnsupportedReason = unsupportedReason,
+            }
+        );
+    }
+
+    private static Row CompareWithPostgres(string id, string title, Load<PersistentActors> load)
+    {
+        var measured = Metric.Create<SecureCluster>(title, Cluster, (cluster, time) => load(cluster.Actors, cluster.Meter, time));
+        var reference = Metric.Create<SqlActors>(title, Postgres, (actors, time) => load(actors, WorkMeter.RateOnly, time));
+        return Row.Ratio(id, measured, reference, min: 0.5);
+    }
+
+    private static Table CreateCostTable(Report report)
+    {
+        var table = new Table(["Average cost", .. SecureCluster.Costs]);
+        foreach (var metric in report.Rows.Select(row => row.Measured.Metric))
+            table.Add([metric.Title, .. SecureCluster.Costs.Select(cost => report.FormatMedian(metric[cost]))]);
+        return table;
+    }
+
+    private static void Publish(Report report)
+    {
+        var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
+        PageSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
+        var summary = new Table("Per second", "Firecloud with passwords and TLS", "Compared with", "Value");
+        foreach (var (_, measured, reference) in report.Rows)
+        {
+            var other = reference!.Metric.Contender.Title;
+            summary.Add(measured.Metric.Title, report.FormatMedian(measured), other, report.FormatMedian(reference));
+        }
+        new PageSection("README.md", "applications").Write(summary.ToMarkdown());
+    }
+}

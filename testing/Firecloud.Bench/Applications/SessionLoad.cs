@@ -1,0 +1,59 @@
+using System.Diagnostics;
+using Firecloud.Bench.Runner;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.StackExchangeRedis;
+
+namespace Firecloud.Bench.Applications;
+
+/// <summary>
+/// Makes the calls of ASP.NET Core's session middleware. A request loads its session. It then stores the session if it has changed
+/// it, and otherwise refreshes the expiration.
+/// </summary>
+internal static class SessionLoad
+{
+    private const int Callers = 64;
+    private const int SessionsPerCaller = 16;
+    private const int SessionBytes = 500;
+
+    private static readonly DistributedCacheEntryOptions IdleTimeout = new() { SlidingExpiration = TimeSpan.FromMinutes(20) };
+
+    public static async Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time, bool changes)
+    {
+        using var cache = new RedisCache(new RedisCacheOptions { ConfigurationOptions = endpoint.CreateOptions() });
+        var callers = await Task.WhenAll(Enumerable.Range(0, Callers).Select(CreateSessionsAsync));
+        return await meter.MeasureAsync(async () => (await Task.WhenAll(callers.Select(SendRequestsAsync))).Sum());
+
+        async Task<Session[]> CreateSessionsAsync(int caller)
+        {
+            Session[] sessions = [.. Enumerable.Range(0, SessionsPerCaller).Select(i => new Session($"session-{caller}-{i}"))];
+            foreach (var session in sessions)
+                await StoreAsync(session);
+            return sessions;
+        }
+
+        async Task<long> SendRequestsAsync(Session[] sessions)
+        {
+            long requests = 0;
+            for (var clock = Stopwatch.StartNew(); clock.Elapsed < time; requests++)
+            {
+                var session = sessions[requests % SessionsPerCaller];
+                var loaded = await cache.GetAsync(session.Key);
+                if (!session.Data.AsSpan().SequenceEqual(loaded))
+                    throw new InvalidDataException($"{session.Key} does not have the data that was stored last.");
+                await (changes ? StoreAsync(session) : cache.RefreshAsync(session.Key));
+            }
+            return requests;
+        }
+
+        Task StoreAsync(Session session)
+        {
+            Random.Shared.NextBytes(session.Data);
+            return cache.SetAsync(session.Key, session.Data, IdleTimeout);
+        }
+    }
+
+    private sealed record Session(string Key)
+    {
+        public byte[] Data { get; } = new byte[SessionBytes];
+    }
+}
