@@ -12,9 +12,14 @@ internal static class ApplicationsBench
         _ => CreateRows()
     )
     {
+        PausesIdleStores = true,
         CreateDetails = CreateCostTable,
         Publish = Publish,
     };
+
+    // The other stores run after Firecloud, whose nodes then stay paused. Running nodes would take CPU time from those stores, and
+    // resumed nodes would add Prepare rounds to the costs.
+    private const int ReferenceStage = 1;
 
     private const int Entities = 100;
     private const int ReplayedEvents = 10_000;
@@ -87,6 +92,7 @@ internal static class ApplicationsBench
             },
             reference with
             {
+                Stage = ReferenceStage,
                 UnsupportedReason = unsupportedReason,
             }
         );
@@ -96,7 +102,7 @@ internal static class ApplicationsBench
     {
         var measured = Metric.Create<SecureCluster>(title, Cluster, (cluster, time) => load(cluster.Actors, cluster.Meter, time));
         var reference = Metric.Create<SqlActors>(title, Postgres, (actors, time) => load(actors, WorkMeter.RateOnly, time));
-        return Row.Ratio(id, measured, reference, min: 0.5);
+        return Row.Ratio(id, measured, reference with { Stage = ReferenceStage }, min: 0.5);
     }
 
     private static Table CreateCostTable(Report report)

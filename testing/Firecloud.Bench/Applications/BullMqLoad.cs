@@ -31,8 +31,8 @@ internal static class BullMqLoad
         using var node = Process.Start(command)!;
         try
         {
-            // The first run opens the connections and loads the scripts.
-            await RunAsync(TimeSpan.Zero);
+            // The first run opens the connections, loads the scripts and warms up Node.js.
+            await RunAsync(time / 2);
             return await meter.MeasureAsync(() => RunAsync(time));
         }
         finally

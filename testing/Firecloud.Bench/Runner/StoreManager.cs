@@ -70,7 +70,7 @@ internal sealed class StoreManager(bool pausesIdleStores) : IAsyncDisposable
 
     private ServerProcess[] GetServers(Contender? cluster)
     {
-        var stores = _started.Where(s => s.Key.Cluster == cluster).Select(s => s.Value).OfType<IBenchmarkStore>();
+        var stores = _started.Where(s => s.Key.Cluster == cluster).Select(s => s.Value).OfType<IServerGroup>();
         return [.. stores.SelectMany(store => store.Servers).Distinct()];
     }
 }
