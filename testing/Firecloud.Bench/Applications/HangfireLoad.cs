@@ -13,10 +13,10 @@ internal static class HangfireLoad
     private const int MaxQueuedJobs = 64;
 
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(1);
-    private static readonly SemaphoreSlim FreePlaces = new(MaxQueuedJobs);
+    private static readonly SemaphoreSlim FreeSlots = new(MaxQueuedJobs);
 
     /// <summary>The job, which lets a producer enqueue another one.</summary>
-    public static void Run() => FreePlaces.Release();
+    public static void Run() => FreeSlots.Release();
 
     public static async Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time)
     {
@@ -38,7 +38,7 @@ internal static class HangfireLoad
             .Select(_ => Task.Factory.StartNew(Produce, default, TaskCreationOptions.LongRunning, TaskScheduler.Default));
         var jobs = (await Task.WhenAll(producers)).Sum();
         // Polling starts only after the last job has run, because it adds commands.
-        while (FreePlaces.CurrentCount < MaxQueuedJobs || CountSucceeded() < succeededBefore + jobs)
+        while (FreeSlots.CurrentCount < MaxQueuedJobs || CountSucceeded() < succeededBefore + jobs)
         {
             if (clock.Elapsed > time + MaxWait)
                 throw new TimeoutException($"Only {CountSucceeded() - succeededBefore} of {jobs} jobs have succeeded.");
@@ -51,7 +51,7 @@ internal static class HangfireLoad
         long Produce()
         {
             long enqueued = 0;
-            while ((enqueued == 0 || clock.Elapsed < time) && FreePlaces.Wait(MaxWait))
+            while ((enqueued == 0 || clock.Elapsed < time) && FreeSlots.Wait(MaxWait))
             {
                 client.Enqueue(() => Run());
                 enqueued++;
