@@ -70,6 +70,22 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
+    public async Task Server_validates_the_patterns_of_one_subscription_in_separate_steps()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        var (work, pattern) = (cluster.Resp(0).Work, $"__keye*[{new string('a', 490)}1]5__:expired");
+        Task<string> response;
+        using (await OccupyAsync(work))
+        {
+            response = client.ExecuteAsync(["PSUBSCRIBE", .. Enumerable.Repeat(pattern, 1000)]);
+            await Polling.UntilAsync(() => work.Count > 0);
+            Assert.False(response.IsCompleted);
+        }
+        Assert.Contains("psubscribe", await response, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Server_delays_only_long_pipelines_when_a_user_has_too_many_pending_commands()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
