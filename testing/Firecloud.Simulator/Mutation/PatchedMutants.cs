@@ -196,7 +196,7 @@ internal static class PatchedMutants
             "EarlyCheck",
             "A transaction checks each key before it acquires the next one.",
             TransactionSwarms.StalledClients,
-            new Patch("[|!HasFailed && unread.Length > 0|]", "!HasFailed && unread.Length > 0 && all.Length == 1"),
+            new Patch("[|first < unread.Length|]", "first < unread.Length && all.Length == 1"),
             new Patch(
                 BeforeCheck,
                 """
