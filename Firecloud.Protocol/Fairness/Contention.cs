@@ -1,12 +1,12 @@
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
-/// Decides whether the heavy work of a principal delays another user or the node itself. Every throttle that pauses such work uses
-/// this signal. Any thread may call the methods, because a race only starts or ends a pause early.
+/// Decides whether the heavy work of a principal delays another user or the node itself. Every throttle that pauses such work
+/// uses this signal. Any thread may call the methods, because a race only starts or ends a pause early.
 /// </summary>
 /// <remarks>
-/// Each request protects its user for a short time, so the share of the time in which heavy work pauses is proportional to the rate
-/// of the other users' requests. All times are on the node's monotonic clock, in milliseconds.
+/// Each request protects its user for a short time, so the share of the time in which heavy work pauses is proportional to the
+/// rate of the other users' requests. All times are on the node's monotonic clock, in milliseconds.
 /// </remarks>
 internal sealed class Contention
 {
@@ -43,7 +43,9 @@ internal sealed class Contention
             _local.Protect(flow.PrincipalId, nowMs, ProtectedMsPerRequest);
     }
 
-    /// <summary>Records the longest lateness of the node's timer since the previous call. One late sample has no effect.</summary>
+    /// <summary>
+    /// Records the longest lateness of the node's timer since the previous call. One late sample has no effect.
+    /// </summary>
     public void OnTimerSample(long lateMs, long nowMs)
     {
         var isLate = lateMs > MaxLateMs;
@@ -79,7 +81,9 @@ internal sealed class Contention
         public void Protect(ulong id, long nowMs, int durationMs)
         {
             if (id != _latest.Id)
-                (_latest, _previous) = (id == _previous.Id ? _previous : new User(id, long.MinValue, nowMs), _latest);
+                (_latest, _previous) = (_previous, _latest);
+            if (id != _latest.Id)
+                _latest = new User(id, long.MinValue, nowMs);
             if (_latest.LastMs != nowMs)
                 _latest = new User(id, nowMs, Math.Min(Math.Max(_latest.UntilMs, nowMs) + durationMs, nowMs + MaxProtectedMs));
         }

@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
-/// Limits large requests to a 50% duty cycle while they delay another user of any member. Every member stores each large value, so
-/// merely limiting the bytes in flight would leave the small requests waiting behind a large one at all times.
+/// Limits large requests to a 50% duty cycle while they delay another user of any member. Every member stores each large value,
+/// so merely limiting the bytes in flight would leave the small requests waiting behind a large one at all times.
 /// </summary>
 /// <param name="contention">The signal that decides whether large requests are limited.</param>
 /// <remarks>

@@ -89,8 +89,8 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     internal long MaxRecordBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
 
     /// <summary>
-    /// Gets the maximum size of a commit that uses the commit log, in bytes. The limit is low, because a takeover rewrites the log
-    /// before it serves any key.
+    /// Gets the maximum size of a commit that uses the commit log, in bytes. The limit is low, because a takeover rewrites the
+    /// log before it serves any key.
     /// </summary>
     internal long MaxLoggedBytes => Math.Min(MaxRecordBytes, 2 << 20);
 

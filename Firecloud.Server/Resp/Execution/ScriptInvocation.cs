@@ -147,8 +147,8 @@ internal sealed class ScriptInvocation : StoreCommand
     }
 
     /// <summary>
-    /// Reports a script that has exceeded a limit to the operator, because libraries retry it and hide the error. The status omits
-    /// the error, which can contain a key.
+    /// Reports a script that has exceeded a limit to the operator, because libraries retry it and hide the error. The status
+    /// omits the error, which can contain a key.
     /// </summary>
     public void ReportIfOverLimit(in OperationResult result)
     {

@@ -6,8 +6,8 @@ using Microsoft.Extensions.Caching.StackExchangeRedis;
 namespace Firecloud.Bench.Applications;
 
 /// <summary>
-/// Makes the calls of ASP.NET Core's session middleware. A request loads its session. It then stores the session if it has changed
-/// it, and otherwise refreshes the expiration.
+/// Makes the calls of ASP.NET Core's session middleware. A request loads its session. It then stores the session if it has
+/// changed it, and otherwise refreshes the expiration.
 /// </summary>
 internal static class SessionLoad
 {
