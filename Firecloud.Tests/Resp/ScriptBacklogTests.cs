@@ -127,7 +127,7 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
 
         Assert.Equal($":{count - 100}", await _client.EvalAsync(Trim, "jobs"));
 
-        Assert.Equal(":101", await _client.ExecuteAsync("DBSIZE"));
+        Assert.Equal(":100", await _client.ExecuteAsync(["EXISTS", .. Enumerable.Range(0, count).Select(i => $"jobs{i}")]));
     }
 
     private async Task AddJobsAsync(int count, int bytes)
