@@ -20,7 +20,7 @@ if (role === 'work') {
   for (let i = 0; i < 8; i++) new Worker('jobs', record, { connection }).on('error', (error) => console.error(error.message));
 } else if (role === 'measure') {
   // Each line of the input starts a run of that many milliseconds, which prints the number of its jobs. A new job replaces each
-  // completed one, so that 64 jobs are in the queue until the time is up.
+  // completed one, so that eight jobs per worker are in the queue until the time is up.
   const worker = new Worker('jobs', async () => {}, { connection, concurrency: Number(argument) });
   let [end, added, completed] = [0, 0, 0];
   const add = () => {
@@ -33,7 +33,7 @@ if (role === 'work') {
   });
   for await (const milliseconds of createInterface({ input: process.stdin })) {
     [end, added, completed] = [performance.now() + Number(milliseconds), 0, 0];
-    while (added < 64) add();
+    while (added < 8 * Number(argument)) add();
   }
   process.exit();
 } else {
