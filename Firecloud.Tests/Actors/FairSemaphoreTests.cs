@@ -119,7 +119,8 @@ public sealed class FairSemaphoreTests
         Assert.True(pool.TryAcquire("ann", 50));
     }
 
-    private ClientBudget CreateBudget(FairSemaphore pool) => new(null!, new MemoryLimit(0), pool, TimeSpan.Zero, _time);
+    private ClientBudget CreateBudget(FairSemaphore pool) =>
+        new(new FairWorkQueue(new(), _time), new MemoryLimit(0), pool, TimeSpan.Zero, _time);
 
     private static Task<bool> AcquireAsync(
         FairSemaphore pool,
