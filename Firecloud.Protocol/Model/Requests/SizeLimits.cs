@@ -101,7 +101,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     internal long MaxTreeReadBytes => Math.Max(64 << 20, 4 * MaxCommitBytes);
 
     /// <summary>Gets the maximum total size of the B+-tree pages that one command may write, in bytes.</summary>
-    internal long MaxTreeWriteBytes => Math.Max(4096L * PageBytes, 4 * MaxCommitBytes);
+    internal long MaxTreeWriteBytes => Math.Max(Math.Max(4096L * PageBytes, 4 * MaxRecordBytes), MaxCommitBytes);
 
     /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>
     internal string? ValidateCommit(long bytes) =>
