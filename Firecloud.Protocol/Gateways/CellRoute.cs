@@ -162,7 +162,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;
             Shards.ForgetOwner(pending.Shard);
-            return Configuration.GetPreferredOwner(Responsive - pending.MembersWithoutQuorum);
+            return GetPreferredOwner(pending);
         }
         // Only the preferred member may be forced to take over. Otherwise, two members could depose each other forever.
         pending.Mode &= ~RequestMode.MustOwn;
@@ -171,5 +171,18 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         return owner;
     }
 
+    /// <summary>
+    /// Stops a request from forcing a member to take over if another member is now preferred. The two members could otherwise
+    /// depose each other forever.
+    /// </summary>
+    public void ReviewTakeover(PendingRequest pending, int member)
+    {
+        if (member != GetPreferredOwner(pending))
+            pending.Mode &= ~RequestMode.MustOwn;
+    }
+
     public string GetMemberName(int member) => Configuration.Members[member].ToString();
+
+    private int GetPreferredOwner(PendingRequest pending) =>
+        Configuration.GetPreferredOwner(Responsive - pending.MembersWithoutQuorum);
 }

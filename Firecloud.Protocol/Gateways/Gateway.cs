@@ -191,6 +191,7 @@ internal sealed class Gateway
         switch (reply.Status)
         {
             case ReplyStatus.BallotMismatch:
+                route.ReviewTakeover(pending, from);
                 Send(pending, from);
                 break;
             case ReplyStatus.Redirect:

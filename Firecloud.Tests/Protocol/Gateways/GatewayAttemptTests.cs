@@ -141,6 +141,22 @@ public class GatewayAttemptTests
         Assert.True(resent.Request.Mode.HasFlag(RequestMode.MustOwn));
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public void Gateway_repeats_a_takeover_request_only_while_its_member_is_preferred(bool hasMasterReturned)
+    {
+        _bench.Gateway.SetReachable([1, 2, 3]);
+        _bench.Submit(Make.Put("v"));
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Redirect, Make.Ballot(5, node: 0));
+        var forced = _bench.TakeSingleRequest();
+        if (hasMasterReturned)
+            _bench.Gateway.SetReachable([0, 1, 2, 3]);
+
+        _bench.Reply(forced, ReplyStatus.BallotMismatch, Make.Ballot(6, node: 1));
+
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal((1, !hasMasterReturned), (resent.To, resent.Request.Mode.HasFlag(RequestMode.MustOwn)));
+    }
+
     [Fact]
     public void Gateway_retries_on_another_member_immediately_when_the_target_becomes_unreachable()
     {
