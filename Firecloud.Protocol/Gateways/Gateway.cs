@@ -407,6 +407,7 @@ internal sealed class Gateway
         // its attempt had been superseded. CPU starvation adds only one doubling, so that a retry still fits before the deadline.
         var doublings = Math.Min(pending.TimedOutAttempts + (TimeoutMultiplier > 1 ? 1 : 0), MaxDoublings);
         pending.RetryAtMs = _nowMs + ((long)_limits.AttemptTimeoutMs << doublings) + _jitter.Next(_limits.BackoffMs);
+        pending.RetryAtMs += SizeLimits.EstimateTransferMs(pending.Operation.SizeInBytes);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
         // coordinator must forward the request instead.
         var forwardMode = route.Responsive == route.Configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;

@@ -196,7 +196,9 @@ internal sealed class QuorumCallTable(
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
-            if (Math.Max(call.SentMs, call.BackoffEndMs) > sentUntilMs)
+            // A duplicate of a large record would delay all other writes again.
+            var transferMs = call is AcceptCall ? SizeLimits.EstimateTransferMs(call.SizeInBytes) : 0;
+            if (Math.Max(call.SentMs + transferMs, call.BackoffEndMs) > sentUntilMs)
                 continue;
             // If a member has lost its state since it responded, its response no longer counts, so resend an unfinished call to
             // it.

@@ -11,6 +11,9 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The first protocol version whose processes accept a commit above <see cref="MaxRecordBytes"/>.</summary>
     public const byte LargeCommitsVersion = 10;
 
+    /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
+    public static long EstimateTransferMs(long bytes) => bytes / (8 << 10);
+
     /// <summary>Returns the limits that apply to a process with the given protocol version.</summary>
     public SizeLimits ForVersion(byte version) => version < LargeCommitsVersion ? this with { MaxCommitBytes = 0 } : this;
 

@@ -158,6 +158,20 @@ public class GatewayAttemptTests
     }
 
     [Fact]
+    public void Gateway_allows_for_the_transfer_of_a_large_request_before_it_retries()
+    {
+        _bench.AnnounceBallot();
+        _bench.Submit(Operation.Put(new byte[8 << 20]));
+        _bench.TakeSingleRequest();
+
+        _bench.AdvanceTime(2000);
+        Assert.Empty(_bench.TakeAllRequests());
+
+        _bench.AdvanceTime(100);
+        Assert.Single(_bench.TakeAllRequests());
+    }
+
+    [Fact]
     public void Gateway_retries_on_another_member_immediately_when_the_target_becomes_unreachable()
     {
         _bench.AnnounceBallot();
