@@ -81,7 +81,7 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
     [Fact]
     public Task Script_deletes_more_absent_keys_than_a_transaction_may_write() => TrimAsync(1500);
 
-    [Fact, Trait("Category", "Extended")]
+    [Fact, Trait("Category", "Soak")]
     public Task Script_deletes_more_absent_keys_than_a_logged_commit_may_read() => TrimAsync(8000);
 
     [Fact, Trait("Category", "Extended")]

@@ -71,6 +71,25 @@ public sealed class LargeTransactionTests
     }
 
     [Fact]
+    public void Commit_with_more_reads_than_the_log_accepts_uses_replicated_locks()
+    {
+        var transaction = Create(keyCount: 1);
+        var added = Enumerable
+            .Range(0, CommitRecord.MaxReads + 1)
+            .Select(i => new TransactionKey(new Key($"r{i}"), false))
+            .ToList();
+
+        Run(transaction, () =>
+        {
+            added.FindAll(key => !key.IsAcquired).ForEach(transaction.Acquire);
+            transaction.Keys[0].Run(Operation.Put([1]), ValueBytes);
+        });
+
+        Assert.Equal((OperationResult.Applied, 2), (transaction.Result, transaction.Attempts));
+        Assert.DoesNotContain(Operations, operation => operation.Kind == OperationKind.Commit);
+    }
+
+    [Fact]
     public void Retry_of_a_slow_attempt_uses_a_new_slot_and_a_lock_timeout_that_covers_the_evaluation()
     {
         var transaction = Create(keyCount: 3);
