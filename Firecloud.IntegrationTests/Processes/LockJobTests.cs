@@ -98,7 +98,9 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
             umask 027; ulimit -Sn 500; trap '' USR1; exec 7< /dev/null
             export BINARY=$'\xff' root=mine FIRECLOUD_SERVERS=$FIRECLOUD_NODES
             node=$FIRECLOUD_NODES; unset FIRECLOUD_NODES
-            echo 'umask; cat /proc/self/limits; grep -E "^Sig(Ign|Blk)" /proc/self/status; ls /proc/self/fd
+            echo 'umask; cat /proc/self/limits; grep -E "^Sig(Ign|Blk)" /proc/self/status
+                # The .NET runtime briefly opens such files without O_CLOEXEC, so any child process can inherit one.
+                find /proc/self/fd -type l ! -lname "/proc/*" ! -lname "/sys/*" ! -lname "*.dll" -printf "%f\n"
                 env | grep -avE "^(_|SHLVL|FIRECLOUD_LOCK_TOKEN)=" | sort' > state
             bash state > direct
             {{firecloud}} lock state --node $node -- bash state > locked
