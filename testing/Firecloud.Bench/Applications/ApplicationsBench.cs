@@ -75,7 +75,7 @@ internal static class ApplicationsBench
     private static Row CompareBullMq(int workers) =>
         CompareWithRedis(
             "bullmq",
-            $"BullMQ jobs, {workers} workers",
+            BullMqLoad.GetTitle(workers),
             (endpoint, meter, time) => BullMqLoad.MeasureAsync(endpoint, meter, time, workers),
             BullMqLoad.UnsupportedReason
         );

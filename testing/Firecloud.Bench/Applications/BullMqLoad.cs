@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
 using Firecloud.TestSupport.Processes;
 
@@ -17,16 +18,24 @@ internal static class BullMqLoad
 
     private static string ClientsDirectory => Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Resp", "Clients");
 
-    public static async Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time, int workers)
+    public static string GetTitle(int workers) => $"BullMQ jobs, {workers} workers";
+
+    /// <summary>Creates a metric for a store without TLS or passwords.</summary>
+    public static Metric CreateMetric(Contender contender, int workers) =>
+        Metric.Create<IRespStore>(GetTitle(workers), contender, (store, time) =>
+            MeasureAsync($"{store.Ports[0]}", rootFile: null, WorkMeter.RateOnly, time, workers)
+        ) with
+        {
+            UnsupportedReason = UnsupportedReason,
+        };
+
+    public static Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time, int workers) =>
+        MeasureAsync(endpoint.Url, endpoint.Pki.RootFile, meter, time, workers);
+
+    private static async Task<Sample> MeasureAsync(string server, string? rootFile, WorkMeter meter, TimeSpan time, int workers)
     {
-        var command = Command.Program(
-            "node",
-            Path.Combine(ClientsDirectory, "bullmq_jobs.mjs"),
-            endpoint.Url,
-            "measure",
-            $"{workers}"
-        );
-        command.Environment["NODE_EXTRA_CA_CERTS"] = endpoint.Pki.RootFile;
+        var command = Command.Program("node", Path.Combine(ClientsDirectory, "bullmq_jobs.mjs"), server, "measure", $"{workers}");
+        command.Environment["NODE_EXTRA_CA_CERTS"] = rootFile;
         command.RedirectStandardError = false;
         using var node = Process.Start(command)!;
         try

@@ -1,3 +1,4 @@
+using Firecloud.Bench.Applications;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
@@ -45,6 +46,8 @@ internal static class VersionsBench
             .. Compare("one-client", build => Run(build.Library, Puts with { Clients = 1 })),
             .. Compare("inserts", build => Run(build.Library, Puts with { InsertsNewKeys = true })),
             .. TransferLoad.Compare(current.Library, baseline.Library, accounts: 10_000),
+            CompareBullMq(workers: 8),
+            CompareBullMq(workers: 64),
             CompareRanges(RangeMetrics.PrefixRead),
             CompareRanges(RangeMetrics.OrderedRead),
             CompareRanges(RangeMetrics.WatchStart),
@@ -52,6 +55,13 @@ internal static class VersionsBench
 
         Row[] Compare(string id, Func<FirecloudContenders, Metric> create, double? min = null) =>
             [Row.Ratio(id, create(current), create(baseline), min: min), Row.Check(id, create(current)[Sample.Failures])];
+
+        Row CompareBullMq(int workers) =>
+            Row.Ratio(
+                "bullmq",
+                BullMqLoad.CreateMetric(current.Owner, workers),
+                BullMqLoad.CreateMetric(baseline.Owner, workers)
+            );
 
         Row CompareRanges(string quantity) =>
             Row.Ratio(
