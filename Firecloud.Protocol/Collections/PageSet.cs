@@ -181,7 +181,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
             throw new CollectionRefusedException(
                 key,
                 $"would write at least {bytes} bytes of pages, but the limit is {limits.MaxTreeWriteBytes}",
-                "Change, copy or remove at most 1,000 elements at a time."
+                "Change, copy or remove fewer elements at a time."
             );
     }
 

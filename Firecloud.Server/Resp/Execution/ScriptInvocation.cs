@@ -18,10 +18,14 @@ internal sealed class ScriptInvocation : StoreCommand
     // because the buffer does not count toward the client's memory limit.
     private const int MaxDeferredDenialBytes = 8 * 1024;
 
+    // The timeout of a script that has read this much is probably due to its size, and not to an outage.
+    private const int MinLargeReadBytes = 2 << 20;
+
     private readonly int _keyCount;
     private readonly HashSet<Key> _declaredKeys = [];
     private Denials? _denials;
     private bool _hasReportedRefusal;
+    private bool _isLarge;
 
     // Only the results of the last run are kept, because the ScriptRun would keep all values of the transaction alive.
     private (byte[] Response, List<PendingMessage> Messages, HashSet<Key>? ReplacedKeys) _lastRun;
@@ -112,6 +116,10 @@ internal sealed class ScriptInvocation : StoreCommand
             Call.WrittenKeys = null;
             throw;
         }
+        finally
+        {
+            _isLarge |= workspace.ReadBytes >= MinLargeReadBytes;
+        }
     }
 
     /// <summary>
@@ -152,7 +160,8 @@ internal sealed class ScriptInvocation : StoreCommand
     /// </summary>
     public void ReportIfOverLimit(in OperationResult result)
     {
-        if (result is not { Kind: ResultKind.Refused, Reason: RefusalCode.BadRequest } || _hasReportedRefusal)
+        var isOverLimit = result.Reason == RefusalCode.BadRequest || (result.Reason == RefusalCode.TimedOut && _isLarge);
+        if (result.Kind != ResultKind.Refused || !isOverLimit || _hasReportedRefusal)
             return;
         const string Remedy = "If the script processes the backlog of a job queue, see Backlogs in docs/guides/lua.md.";
         var server = Call.Server;
