@@ -44,6 +44,16 @@ internal sealed class Contention
     }
 
     /// <summary>
+    /// Protects a user whose request was slow for twice as long. A delayed user sends fewer requests, and would otherwise lose
+    /// its protection just when it needs it.
+    /// </summary>
+    public void OnCompleted(Flow flow, long durationMs, long nowMs)
+    {
+        if (durationMs > ProtectedMsPerRequest && flow.IsUser)
+            _local.Protect(flow.PrincipalId, nowMs, (int)Math.Min(2 * durationMs, MaxProtectedMs));
+    }
+
+    /// <summary>
     /// Records the longest lateness of the node's timer since the previous call. One late sample has no effect.
     /// </summary>
     public void OnTimerSample(long lateMs, long nowMs)
@@ -77,7 +87,7 @@ internal sealed class Contention
         private User _latest = new(0, long.MinValue, long.MinValue);
         private User _previous = new(0, long.MinValue, long.MinValue);
 
-        // The requests of one millisecond count once, because a single command can consist of many.
+        // The calls of one millisecond count once, because a single command can consist of many requests.
         public void Protect(ulong id, long nowMs, int durationMs)
         {
             if (id != _latest.Id)

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
@@ -45,12 +47,16 @@ internal sealed class LargeRequestPacer(Contention contention)
         }
     }
 
-    public void OnEnded(int bytes)
+    public void OnEnded(IScheduledRequest request)
     {
-        if (bytes >= MinBytes)
+        if (request.Charge.Bytes >= MinBytes)
         {
             _inFlight--;
             _resumeMs = NowMs + Math.Min(NowMs - _startedMs, MaxPauseMs);
+        }
+        else if (!LockNames.IsLockKey(request.Key.Span)) // The wait for a named lock is not caused by heavy work.
+        {
+            contention.OnCompleted(request.Flow, NowMs - request.Charge.StartedMs, NowMs);
         }
     }
 }

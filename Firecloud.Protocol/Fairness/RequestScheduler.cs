@@ -25,7 +25,8 @@ internal interface IScheduledRequest
 /// <param name="Bytes">The estimated number of bytes that the request moves.</param>
 /// <param name="IsFromReserve">True if the bytes count towards the principal's reserve instead of the shared window.</param>
 /// <param name="Size">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
-internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size);
+/// <param name="StartedMs">The time of the pacer's clock at which the request started.</param>
+internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size, long StartedMs = 0);
 
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>
 /// <typeparam name="T">The type of the requests.</typeparam>
@@ -91,7 +92,7 @@ internal sealed class RequestScheduler<T>(
         _reservedBytes[request.Flow.Principal] = reservedBytes + bytes;
         _totalReservedBytes += bytes;
         pacer?.OnStarted(request.Flow, bytes);
-        request.Charge = new Charge(bytes, IsFromReserve: true, Track(request));
+        request.Charge = new Charge(bytes, IsFromReserve: true, Track(request), pacer?.NowMs ?? 0);
         return true;
     }
 
@@ -144,11 +145,11 @@ internal sealed class RequestScheduler<T>(
     /// <summary>Releases the capacity that a request holds, if it holds any.</summary>
     public void Release(T request)
     {
-        var (bytes, isFromReserve, _) = request.Charge;
+        var (bytes, isFromReserve, _, _) = request.Charge;
         if (bytes == 0)
             return;
+        pacer?.OnEnded(request);
         Untrack(request);
-        pacer?.OnEnded(bytes);
         if (!isFromReserve)
         {
             _windowUsedBytes -= bytes;
@@ -174,7 +175,7 @@ internal sealed class RequestScheduler<T>(
     {
         _windowUsedBytes += bytes;
         pacer?.OnStarted(request.Flow, bytes);
-        request.Charge = new Charge(bytes, IsFromReserve: false, size);
+        request.Charge = new Charge(bytes, IsFromReserve: false, size, pacer?.NowMs ?? 0);
     }
 
     private void OnDequeued(T request)

@@ -74,6 +74,20 @@ public class ContentionTests
         Assert.Same(second, started);
     }
 
+    [Theory, InlineData(5, 20), InlineData(300, 900)]
+    public void Slow_request_extends_the_protection_of_its_user(int durationMs, int protectedMs)
+    {
+        var scheduler = new RequestScheduler<PendingRequest>(long.MaxValue, 4096, null, _pacer);
+        var request = Put("a", _light, 1);
+        var endMs = _pacer.NowMs + protectedMs;
+        Assert.True(scheduler.TryStart(request));
+
+        _pacer.NowMs += durationMs;
+        scheduler.Release(request);
+
+        Assert.Equal((true, false), (_contention.MustYield(_heavy, endMs - 1), _contention.MustYield(_heavy, endMs)));
+    }
+
     [Fact]
     public void Pacer_throttles_large_requests_until_the_activity_report_of_another_member_expires()
     {
