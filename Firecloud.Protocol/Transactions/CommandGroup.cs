@@ -161,13 +161,21 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (context.NowMs < Math.Max(pipeline.SubmittedMs, ProgressMs) + maxWaitMs)
                 return false;
             for (; pipeline.CompletedCount < commands.Count; pipeline.CompletedCount++)
-                commands[pipeline.CompletedCount].Result ??= OperationResult.Refused(
-                    RefusalCode.TimedOut,
-                    $"The command waited for earlier commands for {maxWaitMs} ms. Nothing was written, so it is safe to retry."
-                );
+                commands[pipeline.CompletedCount].Result ??= CreateQueueTimeout(commands[pipeline.CompletedCount], maxWaitMs);
         }
         pipeline.Complete();
         return true;
+    }
+
+    // Names the command's cells, because the earlier commands use the same ones and may have waited for one that has failed.
+    private OperationResult CreateQueueTimeout(GroupCommand command, long waitedMs)
+    {
+        var cells = context.MultiCellMap is { } map ? command.Keys.Select(use => map.Locate(use.Key).Cell).Distinct() : [];
+        var location = cells.Any() ? $" in cell {string.Join(" or cell ", cells.Order())}" : "";
+        return OperationResult.Refused(
+            RefusalCode.TimedOut,
+            $"The command waited for earlier commands{location} for {waitedMs} ms. Nothing was written, so it is safe to retry."
+        );
     }
 
     // Tries to commit with a compare-and-set, which writes one record instead of the three of a logged commit. Leaves _result
