@@ -13,6 +13,10 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
     private const long BytesPerMs = 16 << 10;
     private const long MinCostBytes = 2 << 10;
 
+    // The leaves that appends have left behind become pages once they hold one element per this many bytes of a page. Only about
+    // one in 30 appends then takes the additional round.
+    private const int PageBytesPerMiddleElement = 128;
+
     private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
     private ulong _lastPageId = (ulong)context.CreateRandomId();
 
@@ -69,6 +73,8 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
             if (key.Changes.ChangedTree is not { } root)
                 continue;
             var id = root.Id != 0 ? root.Id : context.CreateRandomId() | 1;
+            if (HasLeftLeavesBehind(key, root))
+                root = root with { Indexes = [MiddleToPages(key.Key, id, root.Indexes[0], start: 0, root.Length)] };
             var maxBytes = Math.Min(Math.Min(TreeRoot.MaxInlineBytes, limits.MaxValueBytes), freeBytes / 2);
             var value = root.InlineBytes <= maxBytes ? (root with { Id = id }).Encode() : null;
             if (value is null || value.Length > maxBytes)
@@ -83,6 +89,42 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
 
     private static bool IsRoundFull(int pages, int bytes) =>
         bytes >= PageSet.MaxBytesPerRound || pages >= PageSet.MaxPagesPerRound;
+
+    private bool HasLeftLeavesBehind(TransactionKey key, TreeRoot root) =>
+        key.Changes.Current.ValueKind is ValueKind.List or ValueKind.Stream
+        && root.Length > TreeRoot.GetCount(key.Read.Value)
+        && CountInlineMiddle(root.Indexes[0], start: 0, root.Length) > context.Limits.PageBytes / PageBytesPerMiddleElement;
+
+    // Returns true if a subtree has neither the first nor the last element, nor the state that follows a stream's entries.
+    private static bool IsInMiddle(in TreeChild child, long start, long length) => start > 0 && start + child.Count < length;
+
+    private static long CountInlineMiddle(in TreeChild child, long start, long length)
+    {
+        if (child.Node is not { } node)
+            return 0;
+        var count = node.Height == 0 && IsInMiddle(child, start, length) ? child.Count : 0;
+        foreach (ref readonly var each in node.Children.AsSpan())
+        {
+            count += CountInlineMiddle(each, start, length);
+            start += each.Count;
+        }
+        return count;
+    }
+
+    private TreeChild MiddleToPages(Key key, UInt128 treeId, TreeChild child, long start, long length)
+    {
+        if (IsInMiddle(child, start, length))
+            return ToPage(key, treeId, child);
+        if (child.Node is not { Height: > 0 } node)
+            return child;
+        var children = new TreeChild[node.Children.Length];
+        for (var i = 0; i < children.Length; i++)
+        {
+            children[i] = MiddleToPages(key, treeId, node.Children[i], start, length);
+            start += children[i].Count;
+        }
+        return new TreeChild(child.Separator, new TreeNode(children));
+    }
 
     private TreeChild ToPage(Key key, UInt128 treeId, TreeChild child)
     {

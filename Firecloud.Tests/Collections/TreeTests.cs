@@ -90,6 +90,21 @@ public sealed class TreeTests
     }
 
     [Fact]
+    public void Appends_keep_the_root_of_a_list_small_and_rarely_write_pages()
+    {
+        var store = new GroupHarness(1 << 20);
+        var appendsWithPages = 0;
+        for (var i = 0; i < 1000; i++)
+        {
+            store.PagePuts = 0;
+            store.Run(Push(1, 40));
+            appendsWithPages += store.PagePuts > 0 ? 1 : 0;
+            Assert.InRange(store.Root!.InlineBytes, 1, 7000);
+        }
+        Assert.InRange(appendsWithPages, 1, 1000 / 30);
+    }
+
+    [Fact]
     public void Tree_shrinks_when_scattered_elements_are_removed()
     {
         var store = CreateSet(10_000, SmallValueBytes);
