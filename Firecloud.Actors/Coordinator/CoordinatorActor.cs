@@ -269,10 +269,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 
     // Step 4: the owner sends Prepare, Accept or Confirm to the replicas, which can include its own.
-    private void SendToReplicas(MemberSet members, ReplicaRequest request)
+    private void SendToReplicas(MemberSet members, ReplicaRequest request, MemberSet deltaRecipients)
     {
         _telemetry.OnReplicaRequest(_node, request, members, _membershipView);
-        var frame = members == MemberSet.Of(_node.Self) ? default : _node.EncodeToSend(request);
+        members -= SendDeltas(members & deltaRecipients, request);
+        var frame = members.Without(_node.Self).IsEmpty ? default : _node.EncodeToSend(request);
         foreach (var member in members)
         {
             var replica = _node.Peers[member].Replica;
@@ -281,6 +282,20 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             else
                 frame.SendTo(replica, ActorRefs.NoSender);
         }
+    }
+
+    // Returns the members that have been sent the request.
+    private MemberSet SendDeltas(MemberSet members, ReplicaRequest request)
+    {
+        if (members.IsEmpty || request.ToDeltas() is not { } deltas)
+            return MemberSet.Empty;
+        var frame = _node.EncodeToSend(deltas);
+        foreach (var member in members)
+        {
+            if (!frame.TrySendTo(_node.Peers[member].Replica, ActorRefs.NoSender, DeltaCodec.FirstVersion))
+                members = members.Without(member);
+        }
+        return members;
     }
 
     // Step 5: the proposer counts a replica's votes. With a quorum, it queues the next phase (step 4) or the reply (step 6).
@@ -313,7 +328,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _isFlushScheduled = false;
         var output = _coordinator.Flush();
         foreach (var (members, request) in output.ToReplicas)
-            SendToReplicas(members, request);
+            SendToReplicas(members, request, output.DeltaRecipients);
         foreach (var (owner, batch) in output.ToCoordinator)
             ForwardToOwner(owner, batch);
         foreach (var (member, batch) in output.HandOvers)

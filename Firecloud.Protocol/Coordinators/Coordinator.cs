@@ -23,6 +23,9 @@ internal sealed class CoordinatorOutput
     /// <summary>Gets the requests for replicas, each with its recipients. The recipients may include the local replica.</summary>
     public List<(MemberSet Members, ReplicaRequest Request)> ToReplicas { get; } = [];
 
+    /// <summary>Gets or sets the members that should receive <see cref="ReplicaRequest.ToDeltas"/> if they support it.</summary>
+    public MemberSet DeltaRecipients { get; set; }
+
     /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
@@ -437,6 +440,7 @@ internal sealed class Coordinator
         Proposer.Flush();
         Proposer.Refreshes.Complete(output);
         output.HandOvers = _context.HandOvers.TakeMessages();
+        output.DeltaRecipients = _context.DeltaRecipients.Members;
         var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
         _context.ContendedKeys.Extend(writes); // Only the last write of a key in the batch needs the extended list.
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);

@@ -285,6 +285,10 @@ internal sealed class Proposer
         var isKnown = Calls.TryGetValue(item.CallId, out var call);
         if (!isKnown || item.Status is ReplicaStatus.Refused or ReplicaStatus.TooOld)
             Calls.Acknowledge(item.CallId, hasQuorum: false);
+        if (item.Status == ReplicaStatus.BaseMissing)
+            Context.DeltaRecipients.OnBaseMissing(from, Calls.LastId);
+        else if (item.Status == ReplicaStatus.Ok && !QuorumCallTable.IsReadCall(item.CallId))
+            Context.DeltaRecipients.OnAccepted(from, item.CallId);
         if (call is null)
             return;
         // A member with a new gap number may lack a committed write without marking it.
@@ -301,6 +305,9 @@ internal sealed class Proposer
                 return;
             case ReplicaStatus.TooOld when call is AcceptCall tooOld:
                 tooOld.Owner!.OnTooOld(tooOld);
+                return;
+            case ReplicaStatus.BaseMissing when call is AcceptCall:
+                Outbox.ToMember[from].Add(call.Item);
                 return;
             case ReplicaStatus.RecordReturned when call is RecordCall { Owner: not null } && item.Stored.IsValueOmitted:
                 return; // Only a quorum read can use a record without its value.

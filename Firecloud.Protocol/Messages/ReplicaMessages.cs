@@ -32,6 +32,9 @@ internal enum ReplicaOperation : byte
     /// The replica sends no response.
     /// </summary>
     Repair = 6,
+
+    /// <summary>An Accept whose record has a delta in place of its value.</summary>
+    AcceptDelta = 7,
 }
 
 /// <summary>The status of a replica's response to one operation.</summary>
@@ -54,6 +57,9 @@ internal enum ReplicaStatus : byte
 
     /// <summary>The Read returns no record, because the replica's commit log has a newer write to the key.</summary>
     Marked = 5,
+
+    /// <summary>The AcceptDelta operation had no effect, because the replica cannot restore its value.</summary>
+    BaseMissing = 6,
 }
 
 /// <summary>One operation in a <see cref="ReplicaRequest"/>.</summary>
@@ -70,14 +76,39 @@ internal readonly record struct ReplicaItem(
     Ballot Ballot,
     Key Key,
     Record? Record
-);
+)
+{
+    /// <summary>Gets the delta that may be sent instead of the value of an Accept operation, or null.</summary>
+    public byte[]? Delta { get; init; }
+}
 
 /// <summary>A batch of operations that a coordinator sends to replicas.</summary>
 /// <param name="From">The coordinator's member index.</param>
 /// <param name="Epoch">The epoch of the coordinator's configuration.</param>
 /// <param name="Boot">The ID of the coordinator's current run, which changes on restart. The response echoes the ID.</param>
 /// <param name="Items">The operations to perform.</param>
-internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnlyList<ReplicaItem> Items);
+internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnlyList<ReplicaItem> Items)
+{
+    /// <summary>Returns true if an operation matches a predicate. Unlike LINQ, the method allocates nothing.</summary>
+    public bool Contains(Predicate<ReplicaItem> match)
+    {
+        for (var i = 0; i < Items.Count; i++)
+        {
+            if (match(Items[i]))
+                return true;
+        }
+        return false;
+    }
+
+    /// <summary>Returns the equivalent request in which deltas replace the values, or null if no operation has a delta.</summary>
+    public ReplicaRequest? ToDeltas() =>
+        Contains(static item => item.Delta is not null) ? this with { Items = [.. Items.Select(ToDelta)] } : null;
+
+    private static ReplicaItem ToDelta(ReplicaItem item) =>
+        item.Delta is { } delta
+            ? new(ReplicaOperation.AcceptDelta, item.CallId, item.Shard, item.Ballot, item.Key, item.Record!.WithValue(delta))
+            : item;
+}
 
 /// <summary>A replica's response to one operation.</summary>
 /// <param name="Status">The status of the operation.</param>

@@ -78,7 +78,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             ReplicaOperation.Read => IsRecordSynced(item),
             ReplicaOperation.Confirm => IsPromiseSynced(item),
             ReplicaOperation.Prepare => IsPromiseSynced(item) && IsRecordSynced(item),
-            _ => false,
+            _ => item.Operation == ReplicaOperation.AcceptDelta,
         };
 
     private bool IsRecordSynced(in ReplicaItem item) => store.IsSynced(item.Shard, item.Key);
@@ -103,6 +103,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
                 StoreUnaccepted?.Invoke(item.Key, item.Record!);
             else if (item.Operation == ReplicaOperation.Read)
                 items.Add(Read(item, request.From));
+            else if (item.Operation == ReplicaOperation.AcceptDelta) // DeltaResolver has replaced all that it could.
+                items.Add(new ReplicaResponseItem(ReplicaStatus.BaseMissing, item.CallId));
             else
                 items.Add(Handle(item));
         }

@@ -176,9 +176,10 @@ internal sealed class Replica
         Pacer.OnClientRequests(request.Items.Count);
         if (IsSuperseded)
             request = request with { Items = [.. request.Items.Where(IsNeededForSuspension)] };
+        _store.Prefetch(request.Items);
+        request = DeltaResolver.Resolve(request, _store, _configuration.Shards);
         if (DiskSpace.IsFull)
             request = new FullStoreFilter(_store, DiskSpace, _view, _configuration.Votes, _self).Apply(request);
-        _store.Prefetch(request.Items);
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);

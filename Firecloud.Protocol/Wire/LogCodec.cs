@@ -9,7 +9,10 @@ internal static class LogCodec
     /// <summary>The value of a log slot that holds no writes.</summary>
     public static readonly byte[] Empty = [0];
 
-    public static byte[] Encode(IReadOnlyList<(Key Key, Record Record)> writes)
+    /// <summary>Returns the value of a log slot.</summary>
+    /// <param name="writes">The keys and their new records.</param>
+    /// <param name="valueEnds">Receives the position at which the value of each record ends, unless it is null.</param>
+    public static byte[] Encode(IReadOnlyList<(Key Key, Record Record)> writes, int[]? valueEnds = null)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
         writer.WriteInt32(writes.Count);
@@ -18,8 +21,11 @@ internal static class LogCodec
             writer.WriteKey(key);
             writer.WriteVersion(record.Version);
         }
-        foreach (var (_, record) in writes)
-            ReplicaCodec.Write(writer, new StoredRecord(record, IsUnaccepted: false), ballotKnown: true);
+        for (var i = 0; i < writes.Count; i++)
+        {
+            ReplicaCodec.Write(writer, new StoredRecord(writes[i].Record, IsUnaccepted: false), ballotKnown: true, out var end);
+            valueEnds?[i] = end;
+        }
         return writer.ToArray();
     }
 

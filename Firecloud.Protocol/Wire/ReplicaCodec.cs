@@ -87,8 +87,13 @@ internal static class ReplicaCodec
     /// Writes a record, including a flag that marks it as a copy made by recovery or repair. If <paramref name="ballotKnown"/> is
     /// true, the reader already has the ballot, so the ballot is omitted from the record's version.
     /// </summary>
-    public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown)
+    public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown) =>
+        Write(writer, stored, ballotKnown, out _);
+
+    /// <summary>Writes a record, and returns the position in the writer at which its value ends, or 0 if it has none.</summary>
+    public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown, out int valueEnd)
     {
+        valueEnd = 0;
         var record = stored.Record;
         writer.WriteByte((byte)GetFlags(stored));
         if (!record.Exists)
@@ -106,7 +111,10 @@ internal static class ReplicaCodec
         if (record.Modified != record.Version)
             writer.WriteVersion(record.Modified);
         if (record.Value is not null)
+        {
             writer.WriteBytes(record.Value);
+            valueEnd = writer.Length;
+        }
         if (record.ExpiresAt != 0)
             writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
         if (record.Previous is not null)
@@ -183,11 +191,11 @@ internal static class ReplicaCodec
         operation is not (ReplicaOperation.Read or ReplicaOperation.Repair);
 
     private static bool HasRecord(ReplicaOperation operation) =>
-        operation is ReplicaOperation.Accept or ReplicaOperation.Purge or ReplicaOperation.Repair;
+        operation is ReplicaOperation.Accept or ReplicaOperation.Purge or ReplicaOperation.Repair or ReplicaOperation.AcceptDelta;
 
     private static ReplicaItem ReadItem(ref ByteReader reader, int from, uint epoch, ulong boot)
     {
-        var operation = (ReplicaOperation)reader.ReadEnum((byte)ReplicaOperation.Repair);
+        var operation = (ReplicaOperation)reader.ReadEnum((byte)ReplicaOperation.AcceptDelta);
         var callId = reader.ReadVarint();
         var shard = reader.ReadShard();
         var ballot = HasBallot(operation) ? new Ballot(epoch, reader.ReadBallotRound(), from, boot) : Ballot.None;
@@ -218,7 +226,7 @@ internal static class ReplicaCodec
 
     private static ReplicaResponseItem ReadResponseItem(ref ByteReader reader)
     {
-        var status = (ReplicaStatus)reader.ReadEnum((byte)ReplicaStatus.Marked);
+        var status = (ReplicaStatus)reader.ReadEnum((byte)ReplicaStatus.BaseMissing);
         var callId = reader.ReadVarint();
         return status switch
         {

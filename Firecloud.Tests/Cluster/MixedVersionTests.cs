@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Transport.Sealing;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -89,6 +90,47 @@ public sealed class MixedVersionTests
             await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == expectedLimit, "the limit", 60);
             await cluster.UntilAsync(0, Settling.AllVote);
         }
+    }
+
+    [Fact]
+    public async Task Deltas_are_sent_only_to_the_members_whose_sessions_support_them()
+    {
+        const int Older = DeltaCodec.FirstVersion - 1;
+        const int Appends = 20;
+        const int ValueBytes = 100_000;
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("SET", "key", new string('v', ValueBytes));
+
+        await RestartAsync(Older);
+        var before = await AppendAsync();
+        await Polling.UntilAsync(async () => await GetSentBytesAsync() - before > Appends * ValueBytes, () => "complete values");
+
+        await RestartAsync(Current);
+        before = await AppendAsync();
+        Assert.InRange(await GetSentBytesAsync() - before, 1, Appends * ValueBytes / 2);
+
+        async Task RestartAsync(int maxVersion)
+        {
+            await cluster.CrashAsync(2);
+            cluster.StartNode(2, Advertise(Older, maxVersion));
+            await cluster.UntilAsync(0, status => Settling.AllVote(status) && Negotiated(cluster, 0, 2) == maxVersion);
+            await cluster.UntilAsync(2, Settling.AllVote);
+        }
+
+        // Returns the number of bytes that had been sent before the appends.
+        async Task<long> AppendAsync()
+        {
+            var sentBytes = await GetSentBytesAsync();
+            for (var i = 0; i < Appends; i++)
+                Assert.StartsWith(":", await client.ExecuteAsync("APPEND", "key", "v"), StringComparison.Ordinal);
+            return sentBytes;
+        }
+
+        async Task<long> GetSentBytesAsync() =>
+            (await UdpTransport.GetStatisticsAsync(cluster.System(0)))!
+                .Peers.Where(peer => peer.EndPoint == cluster.GetEndpoint(2))
+                .Sum(peer => peer.BytesOut);
     }
 
     [Fact]

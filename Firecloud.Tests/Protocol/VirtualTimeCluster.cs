@@ -1,5 +1,5 @@
 // Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
-// responses. Messages are never lost or reordered.
+// responses. Messages are never reordered, and are lost only if a test requests it.
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -71,6 +71,12 @@ internal sealed class VirtualTimeCluster
 
     /// <summary>Gets the number of batches with Accept requests that each replica has received.</summary>
     public int[] AcceptBatches { get; } = new int[Votes.MaxMembers];
+
+    /// <summary>Gets the size of the values and deltas that each replica has received, in bytes.</summary>
+    public long[] AcceptedValueBytes { get; } = new long[Votes.MaxMembers];
+
+    /// <summary>Gets a value for each replica that indicates whether its next batch with Accept requests is lost.</summary>
+    public bool[] LosesNextAccept { get; } = new bool[Votes.MaxMembers];
 
     /// <summary>Gets the index of the member that is down and known to be unreachable, or -1 if all members are up.</summary>
     public int FailedMember { get; private set; } = -1;
@@ -169,7 +175,7 @@ internal sealed class VirtualTimeCluster
             for (var to = 0; to < Nodes.Length; to++)
             {
                 if (members.Contains(to))
-                    SendToReplica(from, to, request);
+                    SendToReplica(from, to, output.DeltaRecipients.Contains(to) ? request.ToDeltas() ?? request : request);
             }
         }
         foreach (var (to, response) in output.RefreshResponses)
@@ -184,8 +190,14 @@ internal sealed class VirtualTimeCluster
 
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
         {
+            AcceptedValueBytes[to] += request.Items.Sum(item => item.Record?.Value?.Length ?? 0);
+            request = DeltaResolver.Resolve(request, Stores[to], _configuration.Shards);
             if (request.Items.Any(item => item.Operation == ReplicaOperation.Accept))
+            {
                 AcceptBatches[to]++;
+                if (Interlocked.Exchange(ref LosesNextAccept[to], false))
+                    return;
+            }
             if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
                 return;
             var accepts = request.Items.Count(item => item.Operation == ReplicaOperation.Accept);

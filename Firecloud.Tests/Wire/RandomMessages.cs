@@ -43,7 +43,7 @@ internal sealed class RandomMessages(Random random)
                 Incarnation = random.Next(),
                 HeartbeatSentMs = random.NextInt64(),
                 WallMs = random.NextInt64(),
-                Problem = (HealthProblem)random.Next((int)HealthProblem.Shutdown + 1),
+                Problem = Any<HealthProblem>(),
                 Delays = new MemberDelays(random.Next(), random.Next(), random.Next()),
                 RedisListeners = new RedisListeners($"node-{Member()}:7379", "") { IsPrimary = random.Next(2) == 0 },
             },
@@ -85,12 +85,12 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RefreshRequest => new RefreshRequest(Member(), RandomArray(Key), RandomArray(Key))
             {
                 Expired = RandomArray(Key),
-                Scan = (RefreshScan)random.Next(1, 6),
+                Scan = Any<RefreshScan>(),
                 Id = NextUInt64(),
                 HasMore = NextBool(),
             },
             MessageKind.RefreshResponse => new RefreshResponse(Member(), NextUInt64(), NextBool(), random.Next(1, 17)),
-            MessageKind.AdminRequest => new AdminRequest((AdminCommand)random.Next(1, 3)),
+            MessageKind.AdminRequest => new AdminRequest(Any<AdminCommand>()),
             MessageKind.AdminReply => new AdminReply(NextBool(), $"wörtlich {NextUInt64()}")
             {
                 IsUnknown = NextBool(),
@@ -117,7 +117,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.CellRangeResponse => new CellRangeResponse(
                 NextUInt64(),
                 (RangeResponse)Next(MessageKind.RangeResponse),
-                RandomArray(() => new ShardClaim(random.Next(), (ShardRole)random.Next(3), Epoch()))
+                RandomArray(() => new ShardClaim(random.Next(), Any(except: ShardRole.Absent), Epoch()))
             ),
             MessageKind.RangeResponse => NextBool()
                 ? new RangeResponse(RandomArray(() => RangeEntry(PageEntry())), NextBool() ? Interval() : null)
@@ -133,11 +133,11 @@ internal sealed class RandomMessages(Random random)
                 Interval(),
                 NextBool(),
                 random.Next(),
-                (RangePageContent)random.Next(1, 4)
+                Any<RangePageContent>()
             )
             {
                 InLeafOrder = NextBool(),
-                Reader = (PageReader)random.Next(1, 5),
+                Reader = Any<PageReader>(),
                 LeadHash = NextBool() ? new UInt128(NextUInt64(), NextUInt64()) : null,
             },
             MessageKind.RangePage when NextBool() => new RangePage(
@@ -201,20 +201,15 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RequestReport => new RequestReport(
                 RandomArray(() =>
                 {
-                    var result = (ResultKind)random.Next(1, 4);
-                    var reason = result == ResultKind.Refused ? random.GetItems(Enum.GetValues<RefusalCode>()[1..], 1)[0] : 0;
-                    var kind = random.GetItems(Enum.GetValues<OperationKind>(), 1)[0];
+                    var result = Any<ResultKind>();
+                    var reason = result == ResultKind.Refused ? Any(except: RefusalCode.None) : 0;
+                    var kind = Any<OperationKind>();
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),
             MessageKind.CellRequest or MessageKind.MapUpdate or MessageKind.Ingest or MessageKind.IngestAck =>
                 CellMessageSamples.Next(kind, random),
-            MessageKind.SnapshotRequest => new SnapshotRequest(
-                (SnapshotStep)random.Next(1, 6),
-                NextUInt64(),
-                random.Next(),
-                Interval()
-            ),
+            MessageKind.SnapshotRequest => new SnapshotRequest(Any<SnapshotStep>(), NextUInt64(), random.Next(), Interval()),
             MessageKind.SnapshotResponse => new SnapshotResponse(NextBool())
             {
                 Configuration = NextBool() ? RandomConfigurations.Next(random, Epoch).Configuration : null,
@@ -226,7 +221,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(RandomConfigurations.Next(random, Epoch)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(
-                (MembershipCommand)random.Next(1, 7),
+                Any<MembershipCommand>(),
                 $"a:{random.Next(9)}",
                 "b:1",
                 random.Next(100),
@@ -242,9 +237,12 @@ internal sealed class RandomMessages(Random random)
 
     private static RangeEntry RangeEntry(PageEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
 
+    private T Any<T>(params T[] except)
+        where T : struct, Enum => random.GetItems(Enum.GetValues<T>().Except(except).ToArray(), 1)[0];
+
     private KeyInterval Interval() => new(Bytes(9), NextBool() ? Bytes(9) : null);
 
-    private OperationResult Refusal() => OperationResult.Refused((RefusalCode)random.Next(1, 9), $"reason {NextUInt64()}");
+    private OperationResult Refusal() => OperationResult.Refused(Any(except: RefusalCode.None), $"reason {NextUInt64()}");
 
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
@@ -275,14 +273,16 @@ internal sealed class RandomMessages(Random random)
 
         ReplicaItem Item()
         {
-            var operation = (ReplicaOperation)random.Next(1, 7);
+            var operation = Any<ReplicaOperation>();
             var ballot = operation is ReplicaOperation.Read or ReplicaOperation.Repair
                 ? default
                 : new Ballot(epoch, NextUInt64() >> 2, from, boot);
             var key = operation == ReplicaOperation.Confirm ? default : Key();
             var record = operation switch
             {
-                ReplicaOperation.Accept or ReplicaOperation.Purge => Record(new RecordVersion(ballot, NextUInt64())),
+                ReplicaOperation.Accept or ReplicaOperation.AcceptDelta or ReplicaOperation.Purge => Record(
+                    new RecordVersion(ballot, NextUInt64())
+                ),
                 ReplicaOperation.Repair => Record(NonEmptyVersion()),
                 _ => null,
             };
@@ -315,7 +315,7 @@ internal sealed class RandomMessages(Random random)
 
     private ReplicaResponseItem ResponseItem()
     {
-        var status = (ReplicaStatus)random.Next(1, 5);
+        var status = Any<ReplicaStatus>();
         if (status == ReplicaStatus.Refused)
             return ReplicaResponseItem.Refused(NextUInt64(), Ballot());
         if (status != ReplicaStatus.RecordReturned)
@@ -343,7 +343,7 @@ internal sealed class RandomMessages(Random random)
                     .Select(_ => new DedupEntry(
                         Id(),
                         NextBool() ? new RecordVersion(version.Ballot, NextUInt64()) : Version(),
-                        (Outcome)random.Next(1, 5),
+                        Any(except: [Outcome.Conflict, Outcome.NeedsTree]), // These outcomes are never stored.
                         (long)NextUInt64()
                     )),
             ],
@@ -399,9 +399,9 @@ internal sealed class RandomMessages(Random random)
     {
         var update = new Update
         {
-            If = (UpdateCondition)random.Next(1, 10),
-            Change = (UpdateChange)random.Next(1, 14),
-            Expiry = (ExpiryRule)random.Next(1, 5),
+            If = Any<UpdateCondition>(),
+            Change = Any<UpdateChange>(),
+            Expiry = Any<ExpiryRule>(),
             ExpiryIf = (ExpiryConditions)random.Next(16),
             ReturnsNew = NextBool(),
             RequiresString = NextBool(),
@@ -446,7 +446,7 @@ internal sealed class RandomMessages(Random random)
         {
             Id = Id(),
             Attempt = random.Next(),
-            Status = (ReplyStatus)random.Next(1, 13),
+            Status = Any<ReplyStatus>(),
             Shard = Shard(),
             Ballot = Ballot(),
             Chosen = Version(),
@@ -455,14 +455,14 @@ internal sealed class RandomMessages(Random random)
             return reply with { VotesReachable = random.Next(800) };
         if (reply.Status == ReplyStatus.Deposed)
             return reply with { AssignedVersion = Version() };
-        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied)
+        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             return reply with { Reason = $"zu groß: {NextUInt64()}" };
         if (reply.Status != ReplyStatus.Done)
             return reply;
         var expiry = Expiry();
         return reply with
         {
-            Outcome = (Outcome)random.Next(1, 6),
+            Outcome = Any<Outcome>(),
             AssignedVersion = Version(),
             VisibleVersion = Version(),
             Value = NextBool() ? Bytes(100) : null,

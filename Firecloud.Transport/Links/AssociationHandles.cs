@@ -44,7 +44,10 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             node.FastPath,
             CreateGuard(),
             peer.CreateTranslation()
-        );
+        )
+        {
+            Version = peer.Version,
+        };
         association.Sink = handle;
         _unclaimed.Add(handle);
         return handle;

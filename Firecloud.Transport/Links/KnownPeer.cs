@@ -20,6 +20,9 @@ namespace Firecloud.Transport.Links;
 internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
+
+    /// <summary>Gets the protocol version of the current session, which exists only if the version ranges overlap.</summary>
+    public byte Version => LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value;
     private volatile SecretKey? _agreedSecret;
     private string? _claimedAddress; // The Akka address to advertise to the peer, or null to use the configured one.
 
@@ -167,8 +170,7 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
         var previous = _identity;
         _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
         {
-            // A session is established only if the version ranges overlap.
-            Version = LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value,
+            Version = Version,
             SourceAddress = remote.Address.ToString(),
         };
         node.Peers.Add(_identity);

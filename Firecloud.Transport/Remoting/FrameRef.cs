@@ -27,9 +27,13 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// <remarks>
     /// A frame must not overtake frames that are still queued in Akka.Remote, because coordinators drop reordered messages.
     /// </remarks>
-    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender) =>
+    /// <param name="frame">The encoded message.</param>
+    /// <param name="sender">The sending actor, or null.</param>
+    /// <param name="minVersion">The protocol version that the session must have.</param>
+    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, byte minVersion = 0) =>
         _isEnabled
         && fastPath.FindHandle(actor.Path.Address) is { CanUseFastPath: true } handle
+        && handle.Version >= minVersion
         && (_backlog is not { } backlog || backlog == handle.Backlog)
         && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender, handle.Translation), frame));
 

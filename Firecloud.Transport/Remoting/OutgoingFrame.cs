@@ -17,4 +17,12 @@ internal ref struct OutgoingFrame(ReadOnlySpan<byte> bytes)
         if (receiver is not FrameRef remote || !remote.TryWrite(_bytes, sender))
             receiver.Tell(_copy ??= new Frame(_bytes.ToArray()), sender);
     }
+
+    /// <summary>
+    /// Sends a frame that only some protocol versions can decode. It is written to the current session or not at all, so it
+    /// cannot reach a peer that restarts with an older version.
+    /// </summary>
+    /// <returns>False if the caller must send an encoding that all versions can decode instead.</returns>
+    public readonly bool TrySendTo(IActorRef receiver, IActorRef? sender, byte minVersion) =>
+        receiver is FrameRef remote && remote.TryWrite(_bytes, sender, minVersion);
 }

@@ -66,6 +66,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Gets the time at which the association was opened, in microseconds.</summary>
     public long OpenedAtUs { get; }
 
+    /// <summary>Gets the protocol version of the association's session.</summary>
+    public byte Version { get; init; }
+
     /// <summary>Gets the frames for this association that are queued inside Akka.Remote.</summary>
     public AkkaBacklog Backlog { get; } = new();
 

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -30,6 +31,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
                 History = null;
         }
     }
+
+    /// <summary>Gets the latest value as the base of the next one. It is empty if there is no value or it is not known.</summary>
+    public DeltaBase DeltaBase => Latest is { Value: { } value } ? new(Key, Latest.Version, value) : default;
 
     /// <summary>Gets or sets the requests that were executed around a takeover, or null if they are not tracked.</summary>
     public RetryHistory? History

@@ -69,9 +69,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
         foreach (var write in commits.SelectMany(commit => commit.Writes))
             _unstored.Enqueue(write);
         _hasWrites = _unstored.Count > 0;
-        var value = LogCodec.Encode([.. _unstored.Select(write => (write.Key, write.Record))]);
-        log.Owner.Accept(state, new Record { Version = log.Owner.NextVersion(), Value = value }, null, default);
-        _call = state.LastAccept!;
+        _call = StartWrite([.. _unstored]);
         OldestCallId = Math.Min(OldestCallId, _call.Id);
     }
 
@@ -84,6 +82,23 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
             if (write.Owner == owner)
                 write.Track(owner.Loader.Replay(write.Key, write.Record));
         }
+    }
+
+    // The slot copies from the previous value of each key, and the later write of the key copies from the slot.
+    private AcceptCall StartWrite(LoggedWrite[] writes)
+    {
+        var valueEnds = new int[writes.Length];
+        var encoded = LogCodec.Encode(Array.ConvertAll(writes, write => (write.Key, write.Record)), valueEnds);
+        var record = new Record { Version = log.Owner.NextVersion(), Value = encoded };
+        var values = new (ArraySegment<byte>, DeltaBase)[writes.Length];
+        for (var i = 0; i < writes.Length; i++)
+        {
+            var length = writes[i].Record.Value?.Length ?? 0;
+            var value = new ArraySegment<byte>(encoded, valueEnds[i] - length, length);
+            values[i] = (value, writes[i].DeltaBase);
+            writes[i].DeltaBase = new DeltaBase(state.Key, record.Version, value);
+        }
+        return log.Owner.AcceptLogSlot(state, record, values);
     }
 
     // Even a chosen slot is rewritten, because a replica outside the quorum may have accepted a later commit of an earlier owner.
@@ -112,6 +127,9 @@ internal sealed record LoggedWrite(ShardOwner Owner, Key Key, Record Record)
     private KeyState? _state;
     private Ballot _ballot;
     private RecordVersion? _awaited;
+
+    /// <summary>Gets or sets the latest value that the replicas have received and that resembles the new one.</summary>
+    public DeltaBase DeltaBase { get; set; }
 
     /// <summary>Starts to wait for a key to which the write has been applied or is being replayed.</summary>
     public void Track(KeyState state)

@@ -54,7 +54,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
-            write.Owner.AcceptLogged(state, write.Record, request!);
+            write.Owner.AcceptLogged(state, write.Record, request!, write.DeltaBase);
             write.Track(state);
         }
         if (_delayMs > 0)
@@ -144,6 +144,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     private void Hold(ShardOwner owner, KeyState state, RecordVersion version, Request request, in Decision decision)
     {
         var write = new LoggedWrite(owner, state.Key, state.Latest!.Apply(version, request.Id, decision));
+        write.DeltaBase = state.DeltaBase;
         Invariant.That(owner.IsOpen && !state.IsCommitting);
         state.IsCommitting = true;
         Writes.Add(write);

@@ -5,6 +5,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -32,6 +33,7 @@ internal sealed class ProposerContext
         Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4 * limits.CacheScale);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
         DelayedAccepts = new DelayedAccepts(configuration.Votes.AllMembers, self, limits.AcceptDelayMs);
+        DeltaRecipients = new DeltaRecipients(configuration.Votes.AllMembers.Without(self));
         Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
         Reachability = new Reachability(configuration, self);
         LastSequence = previous?.LastSequence ?? 0;
@@ -72,6 +74,8 @@ internal sealed class ProposerContext
     public Reachability Reachability { get; }
 
     public QuorumCallTable Calls { get; }
+
+    public DeltaRecipients DeltaRecipients { get; }
 
     public ProposerOutbox Outbox { get; }
 
@@ -198,4 +202,9 @@ internal sealed class ProposerContext
         var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - WallMs < WriteThrottle.MinDelayedLockMs;
         return expiresSoon && request.Operation is { IsBlind: false, Step: null } ? 0 : delayMs;
     }
+
+    /// <summary>Returns the delta of a value, or null if it has none or no member would receive it.</summary>
+    /// <inheritdoc cref="DeltaCodec.Encode" path="/param[@name='value' or @name='parts']"/>
+    public byte[]? CreateDelta(byte[] value, params ReadOnlySpan<(ArraySegment<byte> Part, DeltaBase Base)> parts) =>
+        DeltaRecipients.Members.IsEmpty ? null : DeltaCodec.Encode(value, Limits.MinDeltaCopyBytes, parts);
 }

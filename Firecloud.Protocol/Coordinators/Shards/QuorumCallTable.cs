@@ -67,13 +67,15 @@ internal sealed class QuorumCallTable(
     /// <summary>Gets a snapshot of the unfinished quorum reads. These reads do not depend on the ownership of a shard.</summary>
     public RecordCall[] PendingReads => [.. _calls.Values.OfType<RecordCall>().Where(r => r.Owner is null && !r.IsDone)];
 
+    /// <summary>Starts an Accept call. Only its first transmission may use the delta.</summary>
     public AcceptCall StartAccept(
         ShardOwner owner,
         KeyState state,
         Record record,
         PendingOperation? pendingOperation,
-        Decision decision
-    ) => Start(new AcceptCall(NextAcceptCallId(), owner, state, record, pendingOperation, decision, NowMs));
+        Decision decision,
+        byte[]? delta
+    ) => Start(new AcceptCall(NextAcceptCallId(), owner, state, record, pendingOperation, decision, NowMs), delta);
 
     public RecordCall StartPrepare(ShardOwner owner, Key key, Request? initiator) =>
         Start(
@@ -239,7 +241,7 @@ internal sealed class QuorumCallTable(
 
     private ConfirmCall NewConfirm(ShardOwner owner) => new(NextReadCallId(), owner, owner.Ballot, NowMs);
 
-    private T Start<T>(T call)
+    private T Start<T>(T call, byte[]? delta = null)
         where T : QuorumCall
     {
         _calls.Add(call.Id, call);
@@ -251,7 +253,7 @@ internal sealed class QuorumCallTable(
         else if (call is RecordCall)
             ReserveMemory(call, _averageResponseBytes);
         if (call is AcceptCall)
-            outbox.ToAll.Add(call.Item);
+            outbox.ToAll.Add(call.Item with { Delta = delta });
         else
             HedgedReads.Add(call);
         return call;

@@ -7,6 +7,7 @@ using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -593,29 +594,40 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
-        StartAccept(state, record, pendingOperation, decision).DelayMs = delayMs;
+        StartAccept(state, record, pendingOperation, decision, CreateDelta(record, state.DeltaBase)).DelayMs = delayMs;
     }
+
+    /// <summary>Starts the write of a log slot.</summary>
+    /// <param name="state">The state of the slot's key.</param>
+    /// <param name="record">The record.</param>
+    /// <param name="values">The values of the logged writes within that of the record, each with its key's previous value.</param>
+    public AcceptCall AcceptLogSlot(KeyState state, Record record, (ArraySegment<byte>, DeltaBase)[] values) =>
+        StartAccept(state, record, null, default, context.CreateDelta(record.Value!, values));
 
     /// <summary>Starts the write of a record that is chosen in the commit log. Requests may read it immediately.</summary>
     /// <param name="state">The state of the key.</param>
     /// <param name="record">The record.</param>
     /// <param name="request">The request that has the record's last deduplication entry.</param>
-    public void AcceptLogged(KeyState state, Record record, Request request)
+    /// <param name="logged">The record's value within the log slot.</param>
+    public void AcceptLogged(KeyState state, Record record, Request request, in DeltaBase logged)
     {
         context.ContendedKeys.OnWrite(this, state, record, request, context.NowMs);
-        StartAccept(state, record, null, default);
+        StartAccept(state, record, null, default, CreateDelta(record, logged));
         state.Logged = record;
         DeferredReplies.SendReady(state);
     }
 
-    private AcceptCall StartAccept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
+    private byte[]? CreateDelta(Record record, in DeltaBase source) =>
+        record.Value is { } value ? context.CreateDelta(value, (value, source)) : null;
+
+    private AcceptCall StartAccept(KeyState state, Record record, PendingOperation? pending, Decision decision, byte[]? delta)
     {
         Invariant.That(IsOwner && record.Version.Ballot == Ballot);
         context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
-        var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
+        var call = context.Calls.StartAccept(this, state, record, pending, decision, delta);
         state.InFlight.Add(call);
         state.LastAccept = call;
         return call;

@@ -69,6 +69,9 @@ internal sealed record ProposerLimits(
     /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
     public int MaxDedupEntries { get; init; } = PackedDedupList.MaxEntries;
 
+    /// <summary>Gets the positive number of bytes that an earlier value must supply for a value to be sent as a delta.</summary>
+    public int MinDeltaCopyBytes { get; init; } = 384;
+
     /// <summary>Gets the number of slots in the commit log, which all members must agree on.</summary>
     public int LogSlots { get; init; } = Model.LogSlots.Count;
 

@@ -262,19 +262,22 @@ internal sealed class Record
     /// <param name="version">The new version, assigned under the owner's ballot.</param>
     /// <param name="expiresAt">The new expiration time, or null to keep the current one.</param>
     public Record WithVersion(RecordVersion version, long? expiresAt = null) =>
-        Copy(version, expiresAt ?? ExpiresAt, RepackDedupList(version.Ballot));
+        Copy(version, Value, expiresAt ?? ExpiresAt, RepackDedupList(version.Ballot));
 
     /// <summary>Returns a copy of this record with another deduplication list.</summary>
     internal Record WithDedupList(RecordVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries) =>
-        Copy(Version, ExpiresAt, PackedDedupList.Pack(Version.Ballot, dedupWatermark, entries));
+        Copy(Version, Value, ExpiresAt, PackedDedupList.Pack(Version.Ballot, dedupWatermark, entries));
 
-    private Record Copy(RecordVersion version, long expiresAt, PackedDedupList dedupList) =>
+    /// <summary>Returns a copy of this record with another encoding of its value.</summary>
+    internal Record WithValue(byte[] value) => Copy(Version, value, ExpiresAt, PackedDedupList);
+
+    private Record Copy(RecordVersion version, byte[]? value, long expiresAt, PackedDedupList dedupList) =>
         new()
         {
             Version = version,
             Modified = Modified,
             Acquired = Acquired,
-            Value = Value,
+            Value = value,
             ValueKind = ValueKind,
             ExpiresAt = expiresAt,
             LeaseMs = LeaseMs,

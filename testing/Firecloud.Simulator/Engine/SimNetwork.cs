@@ -124,7 +124,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     /// <summary>Encodes and decodes a message if the run serializes messages, and otherwise returns it unchanged.</summary>
     public object PassThroughCodec(object message) => _codec is null ? message : _codec.Decode(_codec.Encode(message));
 
-    public void Send(int from, int to, object message, uint epoch)
+    /// <summary>Sends a message. If its form with deltas is given, the invariants see the message and the recipient that form.</summary>
+    public void Send(int from, int to, object message, uint epoch, ReplicaRequest? deltas = null)
     {
         SentCount++;
         if (message is RegisterIncarnation recovery)
@@ -133,7 +134,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         simulation.Cells?.Invariants.OnMessageSent(from, message);
         simulation.Transactions?.Trees?.Invariants.OnMessageSent(message);
         if (from != to)
-            message = PassThroughCodec(message);
+            message = PassThroughCodec(deltas ?? message);
         var packet = new Packet(from, to, message, epoch);
         if (ScriptedPackets is not null)
         {

@@ -375,10 +375,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     }
 
     /// <summary>Sends a message to the member with the given index in this node's configuration.</summary>
-    public void SendTo(int member, object message, uint epoch)
+    public void SendTo(int member, object message, uint epoch, ReplicaRequest? deltas = null)
     {
         if (SimGroup.NodeAt(Configuration, member) is >= 0 and var node)
-            simulation.Network.Send(id, node, message, epoch);
+            simulation.Network.Send(id, node, message, epoch, deltas);
     }
 
     // Identifies the sender of a request and decides whether it is trusted. Members are always trusted. Clients are trusted only
@@ -512,8 +512,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         foreach (var (members, request) in output.ToReplicas)
         {
             simulation.OnReplicaRequest(this, request);
+            var deltas = request.ToDeltas();
             foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
-                SendTo(member, request, Coordinator.Epoch);
+                SendTo(member, request, Coordinator.Epoch, output.DeltaRecipients.Contains(member) ? deltas : null);
         }
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);

@@ -22,6 +22,13 @@ internal static class PatchedMutants
             )
         ),
         Create(
+            "DeltaOnWrongBase",
+            "A replica applies a delta to whichever version of the base it has.",
+            TreeSwarms.AllFaults,
+            new Patch("return [|record.Version == version|] ? record.Value", "true"),
+            new Patch("[|XxHash3.HashToUInt64(value) == checksum|]", "true")
+        ),
+        Create(
             "UseStaleIncarnationRecords",
             "A read uses the record of a member that has since lost its state.",
             Swarms.StaleOwners,

@@ -414,6 +414,7 @@ internal sealed record SimOptions
                 ThrottleAfterMs = Draw(nameof(Proposer.ThrottleAfterMs)).Pick(0, 500),
                 HedgeAfterMs = Draw(nameof(Proposer.HedgeAfterMs)).Pick(0, 1, 10, 50),
                 ReclaimAfterGets = Draw(nameof(Proposer.ReclaimAfterGets)).Pick(0, 1, 2),
+                MinDeltaCopyBytes = Draw(nameof(Proposer.MinDeltaCopyBytes)).Pick(1, 384, 384),
             },
         };
     }
