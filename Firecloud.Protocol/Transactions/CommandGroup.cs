@@ -248,7 +248,11 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             else if (Workspace.ReadFailure is { } failure)
             {
-                transaction.Abort(failure);
+                // An outdated guess may have caused the reads, and only a commit would correct it.
+                if (Workspace.TryStopUsingGuessCache())
+                    attempt.FailAndRequireSnapshot();
+                else
+                    transaction.Abort(failure);
             }
             else
             {

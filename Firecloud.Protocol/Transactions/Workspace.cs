@@ -30,6 +30,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private readonly List<(Entry Entry, KeyTransaction Changes)> _savepoint = [];
     private readonly SizeLimits _limits = context.Limits;
     private readonly ClusterMap? _map = context.MultiCellMap;
+    private GuessCache? _guessCache = context.Guesses;
+    private bool _hasUsedGuessCache;
     private int _lastKeylessPart = TransactionPart.Whole;
     private int _part;
     private long _wallMs;
@@ -133,7 +135,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _entries[key] = entry;
         var absent = OperationResult.Applied with { OwnerWallMs = _wallMs, ClockUncertaintyMs = _clockUncertaintyMs };
         var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
-        var state = Filter(key, isValid ? hint : context.Guesses?.Guess(key, absent) ?? absent);
+        var guess = isValid ? hint : _guessCache?.Guess(key, absent) ?? absent;
+        _hasUsedGuessCache |= !isValid && guess.Value is not null;
+        var state = Filter(key, guess);
         entry.Reset(ReadFailure is null ? state : absent);
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
@@ -321,6 +325,14 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             if (entry.IsUndeclared)
                 context.Guesses?.Remember(entry);
         }
+    }
+
+    /// <summary>Makes all further guesses assume that a key is absent. Returns false if no guess has assumed a value.</summary>
+    internal bool TryStopUsingGuessCache()
+    {
+        var hasUsedCache = _hasUsedGuessCache && _guessCache is not null;
+        _guessCache = null;
+        return hasUsedCache;
     }
 
     internal void AcquireGuesses(Transaction transaction) => _guesses.ForEach(guess => transaction.Acquire(guess.Entry));

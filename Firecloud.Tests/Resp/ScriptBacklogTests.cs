@@ -78,6 +78,23 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
         Assert.Equal(runs + 2, counters.ScriptRuns);
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Outdated_guess_does_not_make_a_script_exceed_the_limit_on_reads()
+    {
+        const string Sum = """
+            local sum = 0
+            for i = 1, redis.call('GET', 'count') or 0 do sum = sum + redis.call('STRLEN', 'large' .. i) end
+            return sum
+            """;
+        for (var i = 1; i <= 70; i++)
+            await _client.ExecuteAsync("SETRANGE", $"large{i}", "999999", "x");
+        await _client.ExecuteAsync("SET", "count", "70");
+        await _client.EvalAsync("return redis.call('GET', 'count')");
+        await _client.ExecuteAsync("SET", "count", "1");
+
+        Assert.Equal(":1000000", await _client.EvalAsync(Sum));
+    }
+
     [Fact]
     public Task Script_deletes_more_absent_keys_than_a_transaction_may_write() => TrimAsync(1500);
 
