@@ -23,7 +23,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
 
     // Without pauses, a request can wait for one time slice of every busy connection. Each of them therefore extends the time for
     // which another user's request causes pauses.
-    private const int ExtensionMsPerFlow = 10;
+    private const int ExtensionMsPerFlow = 2;
     private const int MaxCountedFlows = 200;
 
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
