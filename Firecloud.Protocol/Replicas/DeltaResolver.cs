@@ -4,28 +4,36 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Restores the values of one request that were sent as deltas, before the acceptor sees them.</summary>
+/// <summary>Restores the values that were sent as deltas, before the acceptor sees them.</summary>
 /// <param name="store">The replica's record store.</param>
 /// <param name="shards">The number of shards in the cluster.</param>
-internal sealed class DeltaResolver(IRecordStore store, int shards)
+/// <param name="nowMicros">A monotonic clock, in microseconds.</param>
+internal sealed class DeltaResolver(IRecordStore store, int shards, Func<long> nowMicros)
 {
+    // A complete value needs no read, so a replica that waited for its disk to save traffic would fall behind. Slow reads of
+    // bases may therefore take only a quarter of the time, in bursts of 50 ms. Beyond that, the bases count as missing.
+    private const long SlowReadMicros = 100;
+    private const long ChargePerReadMicro = 4;
+    private const long MaxAllowedDebtMicros = 200_000;
+    private const long MaxChargeMicros = 1_000_000;
+
     private readonly Dictionary<Key, Record> _earlier = []; // The records of the request so far, which are not stored yet.
+    private long _paidUntilMicros;
 
     /// <summary>Turns every AcceptDelta operation whose bases are available into an Accept.</summary>
-    public static ReplicaRequest Resolve(ReplicaRequest request, IRecordStore store, int shards) =>
-        request.Contains(static item => item.Operation == ReplicaOperation.AcceptDelta)
-            ? request with
-            {
-                Items = [.. request.Items.Select(new DeltaResolver(store, shards).Resolve)],
-            }
-            : request;
+    public ReplicaRequest Resolve(ReplicaRequest request)
+    {
+        if (!request.Contains(static item => item.Operation == ReplicaOperation.AcceptDelta))
+            return request;
+        ReplicaItem[] items = [.. request.Items.Select(Resolve)];
+        _earlier.Clear();
+        return request with { Items = items };
+    }
 
     private ReplicaItem Resolve(ReplicaItem item)
     {
-        if (
-            item.Operation == ReplicaOperation.AcceptDelta
-            && DeltaCodec.TryDecode(item.Record!.Value ?? [], FindBase) is { } value
-        )
+        var isDelta = item.Operation == ReplicaOperation.AcceptDelta;
+        if (isDelta && DeltaCodec.TryDecode(item.Record!.Value ?? [], FindBase) is { } value)
             item = item with { Operation = ReplicaOperation.Accept, Record = item.Record.WithValue(value) };
         if (item.Operation == ReplicaOperation.Accept)
             _earlier[item.Key] = item.Record!;
@@ -35,7 +43,20 @@ internal sealed class DeltaResolver(IRecordStore store, int shards)
     // A version has only one value, so even an unaccepted or undecided record is a valid base.
     private byte[]? FindBase(Key key, RecordVersion version)
     {
-        var record = _earlier.GetValueOrDefault(key) ?? store.Get(key.Shard(shards), key).Record;
+        var record = _earlier.GetValueOrDefault(key) ?? ReadWithinBudget(key);
         return record.Version == version ? record.Value : null;
+    }
+
+    private Record ReadWithinBudget(Key key)
+    {
+        var startMicros = nowMicros();
+        if (_paidUntilMicros - startMicros > MaxAllowedDebtMicros)
+            return Record.None;
+        var record = store.Get(key.Shard(shards), key).Record;
+        var readMicros = nowMicros() - startMicros;
+        if (readMicros >= SlowReadMicros)
+            _paidUntilMicros =
+                Math.Max(_paidUntilMicros, startMicros) + Math.Min(ChargePerReadMicro * readMicros, MaxChargeMicros);
+        return record;
     }
 }

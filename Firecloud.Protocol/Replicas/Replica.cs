@@ -31,6 +31,7 @@ internal sealed class Replica
     private readonly BulkScheduler _bulk;
     private readonly ReplicaOutput _output = new();
     private readonly LogMarks _marks;
+    private readonly DeltaResolver _deltas;
 
     // The following fields belong to one epoch and are recreated when the epoch changes.
     private Configuration _configuration;
@@ -83,6 +84,7 @@ internal sealed class Replica
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
         _marks = new LogMarks(store, configuration.Shards, random);
+        _deltas = new DeltaResolver(store, configuration.Shards, limits.NowMicros);
         StartEpoch(configuration);
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
@@ -177,7 +179,7 @@ internal sealed class Replica
         if (IsSuperseded)
             request = request with { Items = [.. request.Items.Where(IsNeededForSuspension)] };
         _store.Prefetch(request.Items);
-        request = DeltaResolver.Resolve(request, _store, _configuration.Shards);
+        request = _deltas.Resolve(request);
         if (DiskSpace.IsFull)
             request = new FullStoreFilter(_store, DiskSpace, _view, _configuration.Votes, _self).Apply(request);
         // During a snapshot pause, all responses go through one queue, so that they stay in order.

@@ -1,5 +1,5 @@
-// Indexes evenly spaced blocks of the source, looks up the positions of the target, and extends each hit in both directions, as in
-// Bentley and McIlroy, "Data Compression Using Long Common Strings" (1999). The time is linear in the size of the target.
+// Indexes evenly spaced blocks of the source, looks up the positions of the target, and extends each hit in both directions, as
+// in Bentley and McIlroy, "Data Compression Using Long Common Strings" (1999). The time is linear in the size of the target.
 using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Wire;

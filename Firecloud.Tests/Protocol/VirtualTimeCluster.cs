@@ -191,7 +191,7 @@ internal sealed class VirtualTimeCluster
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
         {
             AcceptedValueBytes[to] += request.Items.Sum(item => item.Record?.Value?.Length ?? 0);
-            request = DeltaResolver.Resolve(request, Stores[to], _configuration.Shards);
+            request = new DeltaResolver(Stores[to], _configuration.Shards, () => 0).Resolve(request);
             if (request.Items.Any(item => item.Operation == ReplicaOperation.Accept))
             {
                 AcceptBatches[to]++;

@@ -1,7 +1,10 @@
 // Tests "Deltas" in docs/internals/protocol.md in virtual time. Member 0 owns the key, and forms a quorum with any other member.
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol.Coordinators;
@@ -85,6 +88,22 @@ public sealed class DeltaTests
         Assert.Equal(ResultKind.Done, call.Result.Kind);
         Assert.All(_nodes.AcceptedValueBytes[2..4], bytes => Assert.InRange(bytes, 1, 200));
         Assert.Equal([.. _value, 1], _nodes.Stores[3].Get(0, Key).Record.Value!);
+    }
+
+    [Fact]
+    public void Replica_spends_about_a_quarter_of_its_time_on_slow_reads_of_bases()
+    {
+        const int ReadMicros = 2000;
+        var stored = _nodes.Stores[1].Get(0, Key).Record;
+        var delta = DeltaCodec.Encode(_value, 1, (_value, new DeltaBase(Key, stored.Version, _value)));
+        var accept = new ReplicaItem(ReplicaOperation.Accept, 2, 0, stored.Version.Ballot, Key, stored) { Delta = delta };
+        var request = new ReplicaRequest(0, 1, 0, [accept]).ToDeltas()!;
+        var clockReads = 0L;
+        var resolver = new DeltaResolver(_nodes.Stores[1], shards: 1, () => ++clockReads * ReadMicros);
+
+        var items = Enumerable.Range(0, 1000).Select(_ => resolver.Resolve(request).Items[0]).ToList();
+
+        Assert.InRange(items.Count(item => item.Operation == ReplicaOperation.Accept), clockReads / 5, clockReads / 3);
     }
 
     private TimedCall Write()
