@@ -143,8 +143,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     private void Hold(ShardOwner owner, KeyState state, RecordVersion version, Request request, in Decision decision)
     {
-        var write = new LoggedWrite(owner, state.Key, state.Latest!.Apply(version, request.Id, decision));
-        write.DeltaBase = state.DeltaBase;
+        var record = state.Latest!.Apply(version, request.Id, decision);
+        var write = new LoggedWrite(owner, state.Key, record) { DeltaBase = state.DeltaBase };
         Invariant.That(owner.IsOpen && !state.IsCommitting);
         state.IsCommitting = true;
         Writes.Add(write);
