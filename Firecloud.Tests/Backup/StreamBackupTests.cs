@@ -99,7 +99,8 @@ public sealed class StreamBackupTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await ConnectAsync(cluster);
         await using var redis = await cluster.ConnectAsync();
-        await FillAsync(redis, "RENAME k lost");
+        // The large entry moves the end of the stream, with its metadata, from the root to pages.
+        await FillAsync(redis, $"XADD k 3001 n {new string('v', TreeRoot.MaxInlineBytes)};RENAME k lost");
         await DeletePageAsync(client, await GetRootAsync(client, "lost"));
         var forged = new TreeBuilder(new SizeLimits(100, 1000));
         forged.Add(new TreeEntry(StreamEntry.GetKey(new(1, 0)), new byte[] { 9 }));

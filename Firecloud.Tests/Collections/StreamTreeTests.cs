@@ -34,6 +34,7 @@ public sealed class StreamTreeTests
     public void Append_reads_only_the_path_to_the_last_leaf_although_interior_pages_are_half_full()
     {
         var store = new GroupHarness(4096);
+        // The last entry does not fit into the root, so that all nodes become pages.
         var entries = Enumerable
             .Range(1, 400)
             .Select(i =>
@@ -41,7 +42,7 @@ public sealed class StreamTreeTests
                     new(1, (ulong)i),
                     [
                         [],
-                        new byte[900],
+                        new byte[i < 400 ? 900 : 4000],
                     ]
                 )
             );

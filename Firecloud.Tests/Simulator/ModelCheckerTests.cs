@@ -24,6 +24,7 @@ public sealed class ModelCheckerTests
         ["CountDuplicateResponses"] = "the model stores responses as sets of members, so duplicates cannot occur",
         ["GetJoinsEarlierConfirm"] = "the model sends a separate Confirm for every get",
         ["TreatWithheldValueAsAbsent"] = "the model has no large values",
+        ["DeltaOnWrongBase"] = "the model has no encoding of values",
         ["BlindWriteOvertakesPrepare"] = "a blind write in the model waits for the Prepare of its key",
         ["ExecuteDuplicateRequests"] = "the model assumes that the transport delivers a request at most once",
         ["IgnoreGatewayEviction"] = "the model never evicts a gateway",
