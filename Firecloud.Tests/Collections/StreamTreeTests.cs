@@ -34,7 +34,6 @@ public sealed class StreamTreeTests
     public void Append_reads_only_the_path_to_the_last_leaf_although_interior_pages_are_half_full()
     {
         var store = new GroupHarness(4096);
-        // The last entry does not fit into the root, so that all nodes become pages.
         var entries = Enumerable
             .Range(1, 400)
             .Select(i =>
@@ -42,11 +41,18 @@ public sealed class StreamTreeTests
                     new(1, (ulong)i),
                     [
                         [],
-                        new byte[i < 400 ? 900 : 4000],
+                        new byte[900],
                     ]
                 )
             );
-        store.Run(entries.Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry))));
+        // The entries replace as many others, because a stream that grows keeps its last leaf in the root.
+        var replaced = Enumerable.Range(1, 400).Select(i => StreamEntry.Create(new(0, (ulong)i), [Array.Empty<byte>(), [1]]));
+        store.Run(replaced.Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry))));
+        store.Run(
+            entries
+                .Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry)))
+                .Prepend(StreamOperations.CreateEdit(stream => stream.RemoveFirst(400)))
+        );
         store.PageGets = 0;
         store.Run(StreamOperations.CreateEdit(Append));
         Assert.InRange(store.PageGets, 3, 6);
