@@ -20,9 +20,6 @@ namespace Firecloud.Transport.Links;
 internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
-
-    /// <summary>Gets the protocol version of the current session, which exists only if the version ranges overlap.</summary>
-    public byte Version => LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value;
     private volatile SecretKey? _agreedSecret;
     private string? _claimedAddress; // The Akka address to advertise to the peer, or null to use the configured one.
 
@@ -47,6 +44,9 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
 
     /// <summary>Gets the handshake fields that the peer sent for the current session.</summary>
     public Hello PeerHello { get; private set; }
+
+    /// <summary>Gets the protocol version of the current session, which exists only if the version ranges overlap.</summary>
+    public byte Version => LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value;
 
     /// <summary>
     /// Gets the peer's transport address, or null if no session has been established or the peer sent an invalid address.
