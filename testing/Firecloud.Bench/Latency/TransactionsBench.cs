@@ -65,6 +65,7 @@ internal static class TransactionsBench
                 ]), Alone("script on 3 keys", CreateScript), Alone("LPUSH", CreatePush)];
         var (one, ten) = (Shared(connections: 1), Shared(connections: 10));
         var etcd = Run(Etcd, Puts with { ReadFraction = SharedReadFraction, Rate = SharedRate });
+        var backlog = new QueueLoad(backlog: 5000).ToMetric(ZonesMaster);
         return
         [
             .. transactions.Select(metric => Row.Ratio("latency", metric, set, P50, max: 1.7)),
@@ -72,6 +73,8 @@ internal static class TransactionsBench
             Row.Ratio("shared", ten, one, P50, max: 2),
             Row.Ratio("shared", ten, etcd, P50),
             Row.Check("shared", ten[Sample.Failures]),
+            Row.Ratio("backlog", backlog, new QueueLoad(backlog: 5).ToMetric(ZonesMaster), ServerCpu, max: 1.5),
+            Row.Check("backlog", backlog[Sample.Failures]),
         ];
 
         static Metric Alone(string title, Func<int, string[][]> create) =>

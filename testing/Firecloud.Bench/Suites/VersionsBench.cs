@@ -1,4 +1,5 @@
 using Firecloud.Bench.Applications;
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
@@ -28,6 +29,8 @@ internal static class VersionsBench
         [
             .. Compare("set", build => Run(build.AllNodes, Puts), MinUnpipelinedRatio),
             .. Compare("get", build => Run(build.AllNodes, Gets), MinUnpipelinedRatio),
+            CompareCpu("set-cpu", Puts),
+            CompareCpu("get-cpu", Gets),
             .. Compare("hset", build => new CommandLoad("HSET", CreateHashUpdate).ToMetric(build.AllNodes), MinUnpipelinedRatio),
             .. Compare("pipelined", build => Run(build.AllNodes, Puts with { Depth = 32 })),
             .. Compare("pipelined", build => Run(build.AllNodes, Gets with { Depth = 32 })),
@@ -55,6 +58,9 @@ internal static class VersionsBench
 
         Row[] Compare(string id, Func<FirecloudContenders, Metric> create, double? min = null) =>
             [Row.Ratio(id, create(current), create(baseline), min: min), Row.Check(id, create(current)[Sample.Failures])];
+
+        Row CompareCpu(string id, Workload workload) =>
+            Row.Ratio(id, Run(current.Owner, workload), Run(baseline.Owner, workload), ServerCpu);
 
         Row CompareBullMq(int workers) =>
             Row.Ratio(
