@@ -17,7 +17,8 @@ internal sealed class DeltaResolver(IRecordStore store, int shards, Func<long> n
     private const long MaxAllowedDebtMicros = 200_000;
     private const long MaxChargeMicros = 1_000_000;
 
-    private readonly Dictionary<Key, Record> _earlier = []; // The records of the request so far, which are not stored yet.
+    // The records that the request has read or will store. All keys of a logged commit have the same log slot as their base.
+    private readonly Dictionary<Key, Record> _earlier = [];
     private long _paidUntilMicros;
 
     /// <summary>Turns every AcceptDelta operation whose bases are available into an Accept.</summary>
@@ -43,7 +44,8 @@ internal sealed class DeltaResolver(IRecordStore store, int shards, Func<long> n
     // A version has only one value, so even an unaccepted or undecided record is a valid base.
     private byte[]? FindBase(Key key, RecordVersion version)
     {
-        var record = _earlier.GetValueOrDefault(key) ?? ReadWithinBudget(key);
+        if (!_earlier.TryGetValue(key, out var record))
+            record = _earlier[key] = ReadWithinBudget(key);
         return record.Version == version ? record.Value : null;
     }
 

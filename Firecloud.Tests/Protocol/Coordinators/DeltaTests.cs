@@ -94,16 +94,33 @@ public sealed class DeltaTests
     public void Replica_spends_about_a_quarter_of_its_time_on_slow_reads_of_bases()
     {
         const int ReadMicros = 2000;
-        var stored = _nodes.Stores[1].Get(0, Key).Record;
-        var delta = DeltaCodec.Encode(_value, 1, (_value, new DeltaBase(Key, stored.Version, _value)));
-        var accept = new ReplicaItem(ReplicaOperation.Accept, 2, 0, stored.Version.Ballot, Key, stored) { Delta = delta };
-        var request = new ReplicaRequest(0, 1, 0, [accept]).ToDeltas()!;
+        var request = new ReplicaRequest(0, 1, 0, [CreateAcceptWithDelta()]).ToDeltas()!;
         var clockReads = 0L;
         var resolver = new DeltaResolver(_nodes.Stores[1], shards: 1, () => ++clockReads * ReadMicros);
 
         var items = Enumerable.Range(0, 1000).Select(_ => resolver.Resolve(request).Items[0]).ToList();
 
         Assert.InRange(items.Count(item => item.Operation == ReplicaOperation.Accept), clockReads / 5, clockReads / 3);
+    }
+
+    [Fact]
+    public void Replica_reads_a_base_once_for_all_deltas_of_a_request()
+    {
+        var accept = CreateAcceptWithDelta();
+        var request = new ReplicaRequest(0, 1, 0, [accept with { Key = new([1]) }, accept with { Key = new([2]) }]).ToDeltas()!;
+        var clockReads = 0;
+
+        var resolved = new DeltaResolver(_nodes.Stores[1], shards: 1, () => ++clockReads).Resolve(request);
+
+        Assert.All(resolved.Items, item => Assert.Equal(ReplicaOperation.Accept, item.Operation));
+        Assert.Equal(2, clockReads); // One read of the store is timed.
+    }
+
+    private ReplicaItem CreateAcceptWithDelta()
+    {
+        var stored = _nodes.Stores[1].Get(0, Key).Record;
+        var delta = DeltaCodec.Encode(_value, 1, (_value, new DeltaBase(Key, stored.Version, _value)));
+        return new ReplicaItem(ReplicaOperation.Accept, 2, 0, stored.Version.Ballot, Key, stored) { Delta = delta };
     }
 
     private TimedCall Write()
