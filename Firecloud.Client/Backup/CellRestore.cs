@@ -40,7 +40,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         if (!lost.HasLostState && !lost.AwaitsRestore)
             throw new FirecloudRefusedException(
                 $"Cell {cell} has not lost its data, or has already resumed. Nothing was written. "
-                    + "To overwrite the keys of all cells, use --force without --cell."
+                    + "To overwrite the keys of all cells, use --overwrite without --cell."
             );
         CheckFile(summary.Header, lost);
         Placement ready;
@@ -131,7 +131,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         if (header.ClusterId != own.Map.ClusterId && !AllowsOtherCluster)
             throw new FirecloudRefusedException(
                 $"The backup was taken from cluster {header.ClusterId:x16}, but this is cluster {own.Map.ClusterId:x16}. "
-                    + "Use --force to restore it anyway."
+                    + "Use --other-cluster to restore it anyway."
             );
         var shards = own.Map.Shards.Count;
         var missing = header.MissingShards.Count(shard =>

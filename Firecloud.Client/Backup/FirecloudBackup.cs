@@ -176,7 +176,7 @@ internal static class FirecloudBackup
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
-    /// <param name="force">
+    /// <param name="overwrite">
     /// True to allow restoring into a cluster that already contains keys. Keys that are in the backup are overwritten, and all
     /// other keys are kept.
     /// </param>
@@ -199,7 +199,7 @@ internal static class FirecloudBackup
     public static async Task<BackupSummary> RestoreAsync(
         FirecloudClient client,
         string file,
-        bool force = false,
+        bool overwrite = false,
         bool ignoreVersions = false,
         bool resume = false,
         bool allowsPartial = false,
@@ -214,7 +214,7 @@ internal static class FirecloudBackup
         CheckLimits(summary, cluster);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
         var restored = 0L;
-        if (!force)
+        if (!overwrite)
         {
             using var reader = new BackupReader(file);
             var scan = new RangeScanReader(client);

@@ -45,7 +45,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             (await RunAsync(0, "restore", file, "--prefix", "p:")).Errors,
             StringComparison.Ordinal
         );
-        Assert.Equal("old old old -", await RestoreAsync("--database", "0", "--force"));
+        Assert.Equal("old old old -", await RestoreAsync("--database", "0", "--overwrite"));
         Assert.Equal("old old old old", await RestoreAsync("--prefix", "p:", "--database", "3"));
         Assert.Equal(epoch, (await ClusterView.FetchAsync(node.Client, default)).Configuration.Epoch);
         await RunAsync(0, "delete-prefix", "p:", "--database", "3");
@@ -85,7 +85,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             await node.Client.DeleteAsync($"key {i}");
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
         Assert.Equal("välue 7", (await node.Client.GetAsync("key 7"))!.Text);
-        await RunAsync(0, "restore", file, "--force");
+        await RunAsync(0, "restore", file, "--overwrite");
 
         var lines = await RunAsync(0, "export", "-");
         Assert.Equal(50, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
@@ -128,18 +128,18 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await File.WriteAllBytesAsync(file, bytes[..^1]);
         Assert.Contains(
             "is corrupt and cannot be used. The file is truncated: it ends after",
-            (await RunAsync(2, "restore", file, "--force")).Errors,
+            (await RunAsync(2, "restore", file, "--overwrite")).Errors,
             StringComparison.Ordinal
         );
         await File.WriteAllTextAsync(file, "something else");
         Assert.Contains(
             "is not a Firecloud backup",
-            (await RunAsync(2, "restore", file, "--force")).Errors,
+            (await RunAsync(2, "restore", file, "--overwrite")).Errors,
             StringComparison.Ordinal
         );
         Assert.Contains(
             "cannot be read",
-            (await RunAsync(2, "restore", _directory + "/none", "--force")).Errors,
+            (await RunAsync(2, "restore", _directory + "/none", "--overwrite")).Errors,
             StringComparison.Ordinal
         );
 

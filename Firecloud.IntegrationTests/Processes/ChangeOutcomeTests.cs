@@ -166,7 +166,7 @@ public sealed class ChangeOutcomeTests
         await client.PutAsync("key", "value");
         var backup = await FirecloudBackup.BackupAsync(client, work.Path);
         await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
-            FirecloudBackup.RestoreAsync(client, backup.File, force: true, progress: new FailingStep("restore"))
+            FirecloudBackup.RestoreAsync(client, backup.File, overwrite: true, progress: new FailingStep("restore"))
         );
 
         using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());

@@ -59,7 +59,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact, Trait("Category", "Extended")]
     public async Task Restore_rejects_a_pipe_as_the_backup_file()
     {
-        var result = await cli.RunAsync("$FC backup a.backup && $FC restore --force <(cat a.backup)");
+        var result = await cli.RunAsync("$FC backup a.backup && $FC restore --overwrite <(cat a.backup)");
         Assert.True(result.ExitCode == 2 && result.Errors.Contains("not a regular file", StringComparison.Ordinal), $"{result}");
     }
 

@@ -76,7 +76,7 @@ public sealed class DevCommandTests
         await RunAsync("backup", backup, "--secret-file", secret);
         await using var redis = await pki.ConnectAsync(RespPort(2));
         Assert.Equal($"\"{value}\"", await redis.ExecuteAsync("GETDEL", "large"));
-        await RunAsync("restore", backup, "--force", "--secret-file", secret);
+        await RunAsync("restore", backup, "--overwrite", "--secret-file", secret);
         Assert.Equal($"\"{value}\"", await redis.ExecuteAsync("GET", "large"));
         using var http = pki.CreateHttpClient();
         Assert.NotEmpty(await http.GetStringAsync(new Uri($"https://{_cluster.HttpAddresses[1]}/metrics")));

@@ -41,7 +41,7 @@ public sealed class LostCellRunbookTests : IDisposable
         Assert.Contains("lacks 128 of 256 shards", await RunAsync($"firecloud backup verify {partial}"));
         await using var client = FirecloudClient.For(cluster.System(survivor));
         var refusal = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
-            FirecloudBackup.RestoreAsync(client, partial, force: true)
+            FirecloudBackup.RestoreAsync(client, partial, overwrite: true)
         );
         Assert.Contains("--partial", refusal.Message);
         if (shards[LastBackup.Key.Shard(shards.Count)].Cell != lost)

@@ -266,7 +266,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Contains("already contains keys, so nothing was written", notEmptyError.Message, StringComparison.Ordinal);
         await client.PutAsync("empty", "no longer empty");
         await client.PutAsync("other", "stays");
-        await FirecloudBackup.RestoreAsync(client, summary.File, force: true);
+        await FirecloudBackup.RestoreAsync(client, summary.File, overwrite: true);
         Assert.Equal("", (await client.GetAsync("empty"))!.Text);
         Assert.Equal("stays", (await client.GetAsync("other"))!.Text);
 

@@ -220,7 +220,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     private async Task<int[]> RestoreAsync(string file)
     {
         await SetBalancesAsync(new int[Accounts.Length]);
-        await FirecloudBackup.RestoreAsync(Client, file, force: true, ignoreVersions: true);
+        await FirecloudBackup.RestoreAsync(Client, file, overwrite: true, ignoreVersions: true);
         return await Task.WhenAll(Accounts.Select(async account => Parse((await Client.GetAsync(account))?.Value.ToArray())));
     }
 

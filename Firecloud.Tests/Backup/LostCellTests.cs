@@ -53,7 +53,12 @@ public sealed class LostCellTests : IDisposable
         // Before hash slots, a shard with the number of another cell's shard also had keys of this cell.
         var old = OldBackups.Write(_directory, partial.Header with { MissingShards = [.. map.GetShards(1)] });
         foreach (
-            var (file, remedy) in new[] { (partial.File, "--partial"), (old, "--partial"), (WriteForeignBackup(), "--force") }
+            var (file, remedy) in new[]
+            {
+                (partial.File, "--partial"),
+                (old, "--partial"),
+                (WriteForeignBackup(), "--other-cluster"),
+            }
         )
             Assert.Contains(
                 remedy,

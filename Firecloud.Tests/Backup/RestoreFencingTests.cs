@@ -123,7 +123,7 @@ public sealed class RestoreFencingTests : IDisposable
 
         const uint highEpoch = Epochs.MaxRestored - (2 * Epochs.RestoreJump);
         await cluster.CrashAsync(0);
-        await FirecloudBackup.RestoreAsync(client, WriteBackup(highEpoch), force: true);
+        await FirecloudBackup.RestoreAsync(client, WriteBackup(highEpoch), overwrite: true);
         var restored = (await client.GetAsync("key"))!;
         Assert.InRange(restored.Version.Value.Ballot.Epoch, highEpoch + Epochs.RestoreJump, Epochs.MaxRestored);
         Assert.True((await client.GetAndRenewAsync("key"))!.Version > restored.Version, "The lease was not restored.");

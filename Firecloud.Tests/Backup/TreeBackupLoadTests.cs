@@ -74,7 +74,7 @@ public sealed class TreeBackupLoadTests : IAsyncLifetime
         await load;
         Assert.True(await CollectAsync() > 0);
         await Task.WhenAll(
-            FirecloudBackup.RestoreAsync(_client, summary.File, force: true, ignoreVersions: true),
+            FirecloudBackup.RestoreAsync(_client, summary.File, overwrite: true, ignoreVersions: true),
             CollectAsync()
         );
         await CollectAsync();

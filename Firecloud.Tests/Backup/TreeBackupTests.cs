@@ -82,7 +82,7 @@ public sealed class TreeBackupTests : IDisposable
         changed[^1].Value[HashValue.LengthBytes]++;
         await ImportAsync(client, changed);
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file, resume: true));
-        await FirecloudBackup.RestoreAsync(client, file, force: true, ignoreVersions: true);
+        await FirecloudBackup.RestoreAsync(client, file, overwrite: true, ignoreVersions: true);
         AssertEqual(Samples, await ExportAsync(client));
         Assert.NotEqual(kept.Value, (await GetRootAsync(client, "List2100")).Value);
     }

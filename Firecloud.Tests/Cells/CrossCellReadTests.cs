@@ -57,7 +57,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         }
         Assert.Equal(cluster.GetMap().ClusterId, summary.Header.ClusterId);
         Assert.True(summary.HighestEpoch >= cluster.RunningNodes.Max(node => cluster.Node(node).Configuration.Epoch));
-        await FirecloudBackup.RestoreAsync(client, summary.File, force: true);
+        await FirecloudBackup.RestoreAsync(client, summary.File, overwrite: true);
         await AssertRestoredAsync(client, summary, Keys);
         Assert.True(cluster.GetMap().IsMoving(1));
     }

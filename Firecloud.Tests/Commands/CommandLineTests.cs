@@ -72,6 +72,9 @@ public sealed class CommandLineTests
 
     [Theory]
     [InlineData("Omit --prefix", "export", "file", "--salvage", "k", "--prefix", "p")]
+    [InlineData("use --add-prefix", "import", "file", "--prefix", "p")]
+    [InlineData("Omit --other-cluster", "restore", "file", "--other-cluster")]
+    [InlineData("and --overwrite", "restore", "file", "--cell", "1", "--overwrite")]
     [InlineData("--salvage applies only to a file", "export", "redis://host", "--salvage", "k")]
     [InlineData("looks like an address", "export", "host:6379")]
     [InlineData("looks like an address", "export", "host,password=x")]

@@ -50,7 +50,8 @@ public sealed class CommandReferenceTests
     {
         yield return $"## {path}";
         yield return command.Description!;
-        string[] rows = [.. command.Arguments.Select(FormatArgument), .. command.Options.Except(common).Select(FormatOption)];
+        var options = command.Options.Except(common).Where(option => !option.Hidden);
+        string[] rows = [.. command.Arguments.Select(FormatArgument), .. options.Select(FormatOption)];
         if (rows.Length > 0)
             yield return FormatTable(rows);
         string[] names = [.. common.Intersect(command.Options).Select(option => $"`{option.Name}`")];

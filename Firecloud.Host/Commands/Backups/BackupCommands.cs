@@ -160,12 +160,8 @@ internal static class BackupCommands
     private static Command CreateRestoreCommand(Option<string[]> nodes, Option<bool> json)
     {
         var file = new Argument<string>("FILE") { Description = "The backup file to restore, or - for standard input." };
-        var force = new Option<bool>("--force")
-        {
-            Description =
-                "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept. "
-                + "With --cell, accept a backup of another cluster.",
-        };
+        var overwrite = new Option<bool>("--overwrite") { Description = "Replace the existing keys that are in the backup." };
+        var otherCluster = new Option<bool>("--other-cluster") { Description = "With --cell, accept another cluster's backup." };
         var command = CreateCommand(
             "restore",
             "Restore a backup into an empty, running cluster, or only the missing keys of a prefix or a database. "
@@ -188,22 +184,18 @@ internal static class BackupCommands
         var database = KeyValueArguments.CreateDatabaseOption(
             "Restore only the missing keys of this Redis database. With --prefix, the default is 0."
         );
-        command.Options.Add(prefix);
-        command.Options.Add(database);
-        foreach (var option in TransferCommand.RestoreOptions)
-            command.Options.Add(option);
-        command.Options.Add(force);
-        command.Options.Add(resume);
-        command.Options.Add(cell);
-        command.Options.Add(partial);
+        Option[] options = [prefix, database, .. TransferCommand.RestoreOptions, overwrite, resume, cell, otherCluster, partial];
+        Array.ForEach(options, command.Options.Add);
         var ignoreVersions = AddIgnoreVersions(command);
         command.Validators.Add(result =>
         {
             if (result.GetResult(cell) is not null && result.GetValue(ignoreVersions))
                 result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
             var selectsKeys = result.GetResult(prefix) is not null || result.GetResult(database) is not null;
-            if (selectsKeys && result.GetResult(cell) is not null)
-                result.AddError("--cell restores all keys of a cell. Omit --prefix and --database.");
+            if ((selectsKeys || result.GetValue(overwrite)) && result.GetResult(cell) is not null)
+                result.AddError("--cell restores all keys of a cell. Omit --prefix, --database and --overwrite.");
+            if (result.GetValue(otherCluster) && result.GetResult(cell) is null)
+                result.AddError("Only --cell refuses the backup of another cluster. Omit --other-cluster.");
             foreach (var option in TransferCommand.RestoreOptions)
             {
                 if (!selectsKeys && result.GetResult(option) is { Implicit: false })
@@ -222,7 +214,7 @@ internal static class BackupCommands
                             Restore = new PrefixRestore(
                                 KeyValueArguments.GetDatabase(parseResult),
                                 parseResult.GetValue(prefix) ?? "",
-                                parseResult.GetValue(force),
+                                parseResult.GetValue(overwrite),
                                 parseResult.GetValue(partial)
                             ),
                             IgnoresVersions = parseResult.GetValue(ignoreVersions),
@@ -236,13 +228,13 @@ internal static class BackupCommands
                                 parseResult.GetValue(cell) is { } lost
                                     ? new CellRestore(client, lost)
                                     {
-                                        AllowsOtherCluster = parseResult.GetValue(force),
+                                        AllowsOtherCluster = parseResult.GetValue(otherCluster),
                                         AllowsPartial = parseResult.GetValue(partial),
                                     }.RunAsync(path, progress, cancellationToken)
                                     : FirecloudBackup.RestoreAsync(
                                         client,
                                         path,
-                                        parseResult.GetValue(force),
+                                        parseResult.GetValue(overwrite),
                                         parseResult.GetValue(ignoreVersions),
                                         parseResult.GetValue(resume),
                                         parseResult.GetValue(partial),

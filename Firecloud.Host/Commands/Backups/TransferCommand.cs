@@ -22,9 +22,11 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
         + "For an RDB file, load it into a Redis server and import redis://HOST:PORT.";
 
     private static readonly Option<bool> Etcd = new("--etcd") { Description = "Read the output of etcdctl get -w json." };
+    private static readonly Option<string?> AddPrefix = new("--add-prefix") { Description = "Prepend this text to each key." };
     private static readonly Option<string?> Prefix = new("--prefix")
     {
-        Description = "Prepend this prefix to the keys of a file.",
+        Hidden = true,
+        Validators = { result => result.AddError("An import cannot select keys by --prefix. To rename them, use --add-prefix.") },
     };
     private static readonly Option<bool> DryRun = new("--dry-run")
     {
@@ -54,7 +56,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
     private readonly bool _json = parsed.GetValue(ClientCommands.JsonOption);
 
-    public static Option[] FileOptions => [Etcd, Prefix];
+    public static Option[] FileOptions => [Etcd, AddPrefix, Prefix];
 
     public static Option[] ComparisonOptions => [DryRun, Verify, Skip, Overwrite, Delete];
 
@@ -113,7 +115,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
             return await (IsExport ? TransferAsync(client, cluster, keys, redis) : TransferAsync(client, cluster, redis, keys));
         }
         await using var input = OpenInput();
-        var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(Prefix) ?? "");
+        var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(AddPrefix) ?? "");
         ITransferSource file = IsLines
             ? new LinesSource(input, cluster.Limits, stop) { Prefix = prefix, IsCompared = Compares }
             : new EtcdSource(input, prefix, stop);
@@ -233,7 +235,7 @@ internal sealed partial class TransferCommand(ParseResult parsed, string name, C
 
         var written = Printer.FormatCount(toWrite, "key");
         var deleted = deletes ? extra : 0;
-        var hint = different > 0 && !overwrites ? ". The different keys are kept. To replace them, add --force." : "";
+        var hint = different > 0 && !overwrites ? ". The different keys are kept. To replace them, add --overwrite." : "";
         if (isDryRun)
             return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}{hint}");
         HasStartedWriting = true;
