@@ -48,7 +48,7 @@ internal static class CommandTree
                 "Change a cluster",
                 [.. new MemberCommands(nodes, json).CreateAll(), CellCommands.Create(nodes, json), .. AdminCommands.CreateAll()]
             ),
-            new("Back up and transfer data", [.. BackupCommands.CreateAll(nodes, json)]),
+            new("Back up and transfer data", [.. BackupCommands.CreateAll()]),
             new(
                 "Create credentials",
                 [

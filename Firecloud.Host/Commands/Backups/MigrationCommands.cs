@@ -1,0 +1,253 @@
+using System.CommandLine;
+using System.Text;
+using System.Text.RegularExpressions;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Migration;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>Defines the <c>export</c> and <c>import</c> commands, which copy keys to or from a file or a Redis server.</summary>
+internal static partial class MigrationCommands
+{
+    private const string OtherFormats =
+        "For the output of etcdctl, add --etcd. For a backup, run 'firecloud restore'. "
+        + "For an RDB file, load it into a Redis server and import redis://HOST:PORT.";
+
+    public static readonly Option<bool> Skip = new("--skip-unsupported")
+    {
+        Description = "Accept that the unsupported keys are not copied.",
+    };
+    public static readonly Option<bool> IgnoreVersions = new("--ignore-versions")
+    {
+        Description =
+            "Do not advance the cluster epoch, which is the most significant part of every key version. New versions and fencing tokens may then be lower than those that the source cluster issued.",
+    };
+    private static readonly Option<bool> Etcd = new("--etcd") { Description = "Read the output of etcdctl get -w json." };
+    private static readonly Option<string?> AddPrefix = new("--add-prefix") { Description = "Prepend this text to each key." };
+    private static readonly Option<string?> Prefix = new("--prefix")
+    {
+        Hidden = true,
+        Validators = { result => result.AddError("An import cannot select keys by --prefix. To rename them, use --add-prefix.") },
+    };
+    private static readonly Option<bool> DryRun = new("--dry-run")
+    {
+        Description = "List the unsupported, different and extra keys, and write nothing.",
+    };
+    private static readonly Option<bool> Verify = new("--verify")
+    {
+        Description = "List all differences, and write nothing. The exit code is 1 if there are any.",
+    };
+    private static readonly Option<bool> Overwrite = new("--overwrite")
+    {
+        Description = "Replace the keys that are different in the target. JSON Lines always replace them.",
+    };
+    private static readonly Option<bool> Delete = new("--delete-extra")
+    {
+        Description = "Delete the keys that only the target has, within the prefixes or databases.",
+    };
+    private static readonly Option<bool>[] Comparison = [DryRun, Verify, Skip, Overwrite, Delete];
+
+    public static Command CreateExport()
+    {
+        var file = new Argument<string>("FILE|URL")
+        {
+            Description = "The file to create, - for standard output, or a redis:// or rediss:// URL.",
+        };
+        var command = BackupCommands.CreateCommand("export", "Export keys in the JSON Lines format, or to a Redis server.", file);
+        var prefix = new Option<string?>("--prefix")
+        {
+            Description = "Export only the keys that have this prefix, from all databases.",
+        };
+        var salvage = new Option<string?>("--salvage")
+        {
+            Description = "Export only the intact elements of the corrupt collection that has this key.",
+        };
+        AddOptions(command, file, [prefix, salvage], [.. Comparison, .. RedisOptions.All]);
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(salvage) is not null && result.GetResult(prefix) is not null)
+                result.AddError("--salvage exports one key. Omit --prefix.");
+        });
+        command.SetAction(
+            (parsed, stop) =>
+                parsed.GetValue(file) is { } url && RedisOptions.IsUrl(url)
+                    ? CopyRedisAsync(parsed, url, isExport: true, stop)
+                    : BackupCommands.RunAsync(parsed, modifiesCluster: false, async (client, progress) =>
+                    {
+                        var name = parsed.GetValue(file)!;
+                        var keys = await ExportAsync(name, output => parsed.GetValue(salvage) is { } key
+                                ? SalvageAsync(client, key, output, stop)
+                            : parsed.GetValue(prefix) is { } start
+                                ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, stop)
+                            : FirecloudLines.ExportAsync(client, output, progress, stop));
+                        // Omit the summary when exporting to standard output, where it would be mixed with the data.
+                        if (name == BackupStreams.Name)
+                            return () => ExitCodes.Success;
+                        var text = $"Exported {Printer.FormatCount(keys, "key")} to {name}";
+                        return () => Printer.PrintResult(IsJson(parsed), ExitCodes.Success, text, ("keys", keys));
+                    })
+        );
+        return command;
+    }
+
+    public static Command CreateImport()
+    {
+        const string Description = "Import keys from JSON Lines, a Redis server or the output of etcdctl.";
+        var source = new Argument<string>("FILE|URL")
+        {
+            Description = "A file, - for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]. Use rediss:// for TLS.",
+        };
+        var command = BackupCommands.CreateCommand("import", Description, source, IgnoreVersions);
+        AddOptions(command, source, [Etcd, AddPrefix, Prefix, .. Comparison], [.. Comparison, .. RedisOptions.All]);
+        command.SetAction(
+            (parsed, stop) =>
+                parsed.GetValue(source) is { } url && RedisOptions.IsUrl(url)
+                    ? CopyRedisAsync(parsed, url, isExport: false, stop)
+                    : ImportFileAsync(parsed, parsed.GetValue(source)!, stop)
+        );
+        return command;
+    }
+
+    /// <summary>
+    /// Adds the file options and the Redis options to a command, with a validator that rejects file options for a Redis URL and
+    /// vice versa.
+    /// </summary>
+    private static void AddOptions(Command command, Argument<string> location, Option[] forFile, Option[] forRedis)
+    {
+        foreach (var option in forFile.Union(forRedis))
+            command.Options.Add(option);
+        command.Validators.Add(result =>
+        {
+            var text = result.GetResult(location)?.Tokens is [var token] ? token.Value : "";
+            // Without this check, an export to HOST:PORT would create a file with that name and report success.
+            if (ServerAddress().IsMatch(text))
+                result.AddError("The argument looks like an address. Specify redis://HOST:PORT, or start a file name with ./");
+            var isRedis = RedisOptions.IsUrl(text);
+            foreach (var option in isRedis ? forFile.Except(forRedis) : forRedis.Except(forFile))
+            {
+                if (result.GetResult(option) is { Implicit: false })
+                    result.AddError($"{option.Name} applies only to {(isRedis ? "a file" : "Redis")}. Omit it.");
+            }
+        });
+    }
+
+    // Matches HOST:PORT, a StackExchange.Redis connection string such as HOST,password=x, and [USER]:PASSWORD@HOST.
+    [GeneratedRegex(@"\A(?:[^/\\]+(?::[0-9]{4,5}(?:,|(?:/[0-9]+)?\z)|, *\w+=)|[^/\\:]*:[^/\\]*@)")]
+    private static partial Regex ServerAddress();
+
+    private static bool IsJson(ParseResult parsed) => parsed.GetValue(ClientCommands.JsonOption);
+
+    private static TransferPolicy ReadPolicy(ParseResult parsed) =>
+        new(parsed.CommandResult.Command.Name, parsed.GetValue(DryRun), parsed.GetValue(Skip), parsed.GetValue(Overwrite))
+        {
+            Verifies = parsed.GetValue(Verify),
+            DeletesExtraKeys = parsed.GetValue(Delete),
+        };
+
+    private static Task<int> CopyRedisAsync(ParseResult parsed, string url, bool isExport, CancellationToken stop)
+    {
+        var transfer = new TransferCommand(ReadPolicy(parsed), IsJson(parsed), stop);
+        return BackupCommands.ConnectAndRunAsync(
+            parsed,
+            () => transfer.HasStartedWriting,
+            async client =>
+            {
+                var cluster = await ClusterView.FetchAsync(client, stop);
+                var (connection, databases) = RedisOptions.Parse(parsed, url);
+                using var session = new RedisSession(connection);
+                await session.ConnectAsync().WaitAsync(stop);
+                var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = isExport };
+                // The keys of Redis have no versions, so they never raise the epoch.
+                var keys = new ClusterKeys(client, cluster, stop) { Prefixes = redis.Prefixes, IsSource = isExport };
+                return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits);
+            }
+        );
+    }
+
+    private static Task<int> ImportFileAsync(ParseResult parsed, string name, CancellationToken stop)
+    {
+        var isLines = !parsed.GetValue(Etcd);
+        var policy = ReadPolicy(parsed);
+        // JSON Lines skip the comparison unless an option requires it, because it reads the whole target even for a small file.
+        if (isLines)
+            policy = policy with { Overwrites = true, Compares = Comparison.Except([Overwrite]).Any(parsed.GetValue) };
+        var transfer = new TransferCommand(policy, IsJson(parsed), stop);
+        return BackupCommands.ConnectAndRunAsync(
+            parsed,
+            () => transfer.HasStartedWriting,
+            async client =>
+            {
+                var cluster = await ClusterView.FetchAsync(client, stop);
+                await using var input = OpenInput(name);
+                var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(AddPrefix) ?? "");
+                ITransferSource source = isLines
+                    ? new LinesSource(input, cluster.Limits, stop) { Prefix = prefix, IsCompared = policy.Compares }
+                    : new EtcdSource(input, prefix, stop);
+                var target = new ClusterKeys(client, cluster, stop)
+                {
+                    Prefixes = (source as LinesSource)?.StoredPrefixes ?? [prefix],
+                    IgnoresVersions = parsed.GetValue(IgnoreVersions),
+                };
+                try
+                {
+                    return await transfer.RunAsync(source, target, cluster.Limits, canReadTwice: input.CanSeek);
+                }
+                catch (ImportLineException e)
+                {
+                    var (status, consequence, code) = transfer.HasStartedWriting
+                        ? ("unknown", "All preceding keys were imported.", ExitCodes.Unknown)
+                        : ("refused", "No keys were written.", ExitCodes.BadInput);
+                    var hint = e.Line == 1 ? $" {OtherFormats}" : "";
+                    return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}{hint}", IsJson(parsed), code);
+                }
+            }
+        );
+    }
+
+    private static async Task<long> SalvageAsync(FirecloudClient client, string key, Stream output, CancellationToken stop)
+    {
+        var (intact, total) = await FirecloudLines.SalvageAsync(client, key, output, stop);
+        await Console.Error.WriteLineAsync(
+            $"Salvaged {Printer.FormatCount(intact, "element")} and omitted {Printer.FormatCount(total - intact, "element")}."
+        );
+        return 1;
+    }
+
+    private static async Task<long> ExportAsync(string name, Func<Stream, Task<long>> write)
+    {
+        if (name == BackupStreams.Name)
+        {
+            try
+            {
+                return await write(StandardOutput.Stream);
+            }
+            catch (IOException e)
+            {
+                throw new OutputFailedException(e.Message, e);
+            }
+        }
+        var path = Path.GetFullPath(name);
+        if (Path.Exists(path))
+            throw PartialFile.AlreadyExistsError(path);
+        // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
+        using var file = new PartialFile(Path.GetDirectoryName(path)!);
+        var keys = await write(file.Stream);
+        file.Complete(path);
+        return keys;
+    }
+
+    private static Stream OpenInput(string name)
+    {
+        try
+        {
+            return name == BackupStreams.Name ? Console.OpenStandardInput() : File.OpenRead(name);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupFileException($"Cannot open {name}: {e.Message}", e);
+        }
+    }
+}

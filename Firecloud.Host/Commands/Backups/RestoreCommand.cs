@@ -1,0 +1,136 @@
+using System.CommandLine;
+using System.Text;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Options;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>Defines the <c>restore</c> command, which restores a whole backup, one cell, or selected keys.</summary>
+internal static class RestoreCommand
+{
+    private static readonly Argument<string> File = new("FILE") { Description = "The backup file, or - for standard input." };
+    private static readonly Option<string?> Prefix = new("--prefix")
+    {
+        Description = "Restore only the missing keys that have this prefix. The cluster can be in use.",
+    };
+    private static readonly Option<string?> Database = KeyValueArguments.CreateDatabaseOption(
+        "Restore only the missing keys of this Redis database. With --prefix, the default is 0."
+    );
+    private static readonly Option<bool> DryRun = new("--dry-run")
+    {
+        Description = "With --prefix or --database, list the missing and different keys, and write nothing.",
+    };
+    private static readonly Option<bool> Overwrite = new("--overwrite") { Description = "Replace keys that already exist." };
+    private static readonly Option<bool> Resume = new("--resume") { Description = "Complete an interrupted restore of FILE." };
+    private static readonly Option<int?> Cell = new("--cell")
+    {
+        Description = "Restore only the shards of this cell, which must have lost its data, and let the cell resume.",
+        HelpName = "CELL",
+    };
+    private static readonly Option<bool> OtherCluster = new("--other-cluster")
+    {
+        Description = "With --cell, accept a backup of another cluster.",
+    };
+    private static readonly Option<bool> Partial = new("--partial") { Description = "Accept a backup that lacks some shards." };
+    private static readonly Option<bool> Skip = MigrationCommands.Skip;
+    private static readonly Option<bool> IgnoreVersions = MigrationCommands.IgnoreVersions;
+
+    public static Command Create()
+    {
+        var command = BackupCommands.CreateCommand(
+            "restore",
+            "Restore a backup into an empty, running cluster, or only the missing keys of a prefix or a database. "
+                + "The file is verified before any key is written.",
+            File,
+            [Prefix, Database, DryRun, Skip, Overwrite, Resume, Cell, OtherCluster, Partial, IgnoreVersions]
+        );
+        command.Validators.Add(result =>
+        {
+            var isCell = result.GetResult(Cell) is not null;
+            var selectsKeys = result.GetResult(Prefix) is not null || result.GetResult(Database) is not null;
+            if (isCell && result.GetValue(IgnoreVersions))
+                result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
+            if (isCell && (selectsKeys || result.GetValue(Overwrite)))
+                result.AddError("--cell restores all keys of a cell. Omit --prefix, --database and --overwrite.");
+            if (!isCell && result.GetValue(OtherCluster))
+                result.AddError("Only --cell refuses the backup of another cluster. Omit --other-cluster.");
+            foreach (var option in new[] { DryRun, Skip }.Where(option => !selectsKeys && result.GetValue(option)))
+                result.AddError($"{option.Name} requires --prefix or --database.");
+        });
+        command.SetAction((parsed, stop) => SelectsKeys(parsed) ? RestoreKeysAsync(parsed, stop) : RestoreAllAsync(parsed, stop));
+        return command;
+    }
+
+    private static bool SelectsKeys(ParseResult parsed) => (parsed.GetValue(Prefix) ?? parsed.GetValue(Database)) is not null;
+
+    private static Task<int> RestoreAllAsync(ParseResult parsed, CancellationToken stop) =>
+        BackupCommands.RunAsync(parsed, modifiesCluster: true, async (client, progress) =>
+        {
+            var summary = await BackupStreams.ReadAsync(parsed.GetValue(File)!, RestoreFileAsync, stop);
+            var text = $"Restored {BackupCommands.FormatSize(summary)} from {summary.File}";
+            return () => BackupCommands.PrintSummary(parsed.GetValue(ClientCommands.JsonOption), text, summary);
+
+            Task<BackupSummary> RestoreFileAsync(string path) =>
+                parsed.GetValue(Cell) is { } lost
+                    ? new CellRestore(client, lost)
+                    {
+                        AllowsOtherCluster = parsed.GetValue(OtherCluster),
+                        AllowsPartial = parsed.GetValue(Partial),
+                    }.RunAsync(path, progress, stop)
+                    : FirecloudBackup.RestoreAsync(
+                        client,
+                        path,
+                        parsed.GetValue(Overwrite),
+                        parsed.GetValue(IgnoreVersions),
+                        parsed.GetValue(Resume),
+                        parsed.GetValue(Partial),
+                        progress,
+                        stop
+                    );
+        });
+
+    private static Task<int> RestoreKeysAsync(ParseResult parsed, CancellationToken stop)
+    {
+        var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(Prefix) ?? "");
+        var storedPrefix = DatabaseKeys.ToKey(KeyValueArguments.GetDatabase(parsed), prefix);
+        var policy = new TransferPolicy("restore", parsed.GetValue(DryRun), parsed.GetValue(Skip), parsed.GetValue(Overwrite))
+        {
+            Unlisted = KeyStatus.Extra,
+        };
+        var transfer = new TransferCommand(policy, parsed.GetValue(ClientCommands.JsonOption), stop);
+        return BackupCommands.ConnectAndRunAsync(
+            parsed,
+            () => transfer.HasStartedWriting,
+            async client =>
+            {
+                var cluster = await ClusterView.FetchAsync(client, stop);
+                Func<int>? print = null;
+                await BackupStreams.ReadAsync(parsed.GetValue(File)!, RestoreFileAsync, stop);
+                return print!;
+
+                async Task<BackupSummary> RestoreFileAsync(string path)
+                {
+                    using var reader = new BackupReader(path);
+                    if (!parsed.GetValue(Partial))
+                        FirecloudBackup.ThrowIfPartial(reader.Header);
+                    var source = new BackupSource(reader, storedPrefix, stop);
+                    var target = new ClusterKeys(client, cluster, stop)
+                    {
+                        Prefixes = [storedPrefix],
+                        // The cluster that was backed up already issues higher versions than those in the backup.
+                        IgnoresVersions = parsed.GetValue(IgnoreVersions) || reader.Header.ClusterId == cluster.ClusterId,
+                        KeepsExistingKeys = !policy.Overwrites,
+                    };
+                    print = await transfer.RunAsync(source, target, cluster.Limits);
+                    if (source.OtherDatabases.Count > 0 && parsed.GetValue(Database) is null)
+                        await Console.Error.WriteLineAsync(
+                            $"The backup also has keys with this prefix in other databases ({string.Join(", ", source.OtherDatabases)}). "
+                                + "To restore them, repeat the command with --database for each."
+                        );
+                    return reader.Summary!;
+                }
+            }
+        );
+    }
+}
