@@ -5,11 +5,19 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>The keys of a backup that have a prefix, as the source of a <see cref="Transfer"/>. They can be read once.</summary>
 /// <param name="reader">The backup.</param>
-/// <param name="prefix">The prefix in its stored form, which also selects the database.</param>
+/// <param name="prefix">The prefix of the keys' names.</param>
 /// <param name="stop">A token that cancels the reads.</param>
 internal sealed class BackupSource(BackupReader reader, byte[] prefix, CancellationToken stop) : ITransferSource
 {
-    private readonly int _database = DatabaseKeys.GetNumber(prefix);
+    /// <summary>Gets the database whose keys are read, or null for all databases.</summary>
+    public int? Database { get; init; }
+
+    /// <summary>Gets the bytes that are prepended to the name of each key.</summary>
+    public byte[] AddedPrefix { get; init; } = [];
+
+    /// <summary>Gets the stored prefixes of the returned keys, one for each database.</summary>
+    public IEnumerable<byte[]> StoredPrefixes =>
+        DatabaseKeys.Numbers.Where(Includes).Select(number => DatabaseKeys.ToKey(number, [.. AddedPrefix, .. prefix]));
 
     /// <summary>Gets the other databases in which keys with the same prefix have been read so far.</summary>
     public SortedSet<int> OtherDatabases { get; } = [];
@@ -18,28 +26,34 @@ internal sealed class BackupSource(BackupReader reader, byte[] prefix, Cancellat
 
     public IAsyncEnumerable<SourceRecord> ReadAsync() => Read().ToAsyncEnumerable();
 
+    private bool Includes(int database) => Database is null || database == Database;
+
     private IEnumerable<SourceRecord> Read()
     {
         var isEmpty = true;
         foreach (var each in ReadAll())
         {
             stop.ThrowIfCancellationRequested();
-            if (!DatabaseKeys.TrimPrefix(each.Record.Key).StartsWith(DatabaseKeys.TrimPrefix(prefix)))
+            if (!DatabaseKeys.TrimPrefix(each.Record.Key).StartsWith(prefix))
                 continue;
             var database = DatabaseKeys.GetNumber(each.Record.Key);
-            if (database != _database)
+            if (!Includes(database))
             {
                 OtherDatabases.Add(database);
                 continue;
             }
             isEmpty = false;
-            yield return each;
+            yield return each with
+            {
+                Record = each.Record.PrependToName(AddedPrefix),
+            };
         }
         if (isEmpty)
         {
+            var databases = Database is null ? "any database" : $"database {Database}";
             throw new FirecloudRefusedException(
-                $"The backup has no keys with the prefix '{Escaping.Field(DatabaseKeys.ToName(prefix))}' in database "
-                    + $"{_database}. Check --prefix and --database, or use an earlier backup."
+                $"The backup has no keys with the prefix '{Escaping.Field(prefix)}' in {databases}. "
+                    + "Check --prefix and --database, or use an earlier backup."
             );
         }
     }

@@ -65,6 +65,15 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// <summary>Returns a Put operation that recreates the record.</summary>
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };
 
+    /// <summary>Returns the record under a longer name in the same database.</summary>
+    internal BackupRecord PrependToName(byte[] prefix) =>
+        prefix is []
+            ? this
+            : this with
+            {
+                Key = DatabaseKeys.ToKey(DatabaseKeys.GetNumber(Key), [.. prefix, .. DatabaseKeys.TrimPrefix(Key)]),
+            };
+
     /// <summary>Returns an operation that recreates the record unless its key has a value.</summary>
     internal Operation ToPutIfAbsent()
     {

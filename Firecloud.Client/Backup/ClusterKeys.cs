@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
@@ -12,6 +13,7 @@ namespace Firecloud.Client.Backup;
 internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, CancellationToken stop) : ITransferTarget
 {
     private readonly RestoreEpoch _epoch = new(client, savedAt: null);
+    private readonly ConcurrentQueue<byte[]> _keptKeys = [];
 
     /// <summary>Gets the distinct prefixes of the stored keys to read. Each prefix covers one database.</summary>
     public IEnumerable<byte[]> Prefixes { get; init; } =
@@ -24,6 +26,8 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     public bool IsSource { get; init; }
 
     public bool KeepsExistingKeys { get; init; }
+
+    public IReadOnlyCollection<byte[]> KeptKeys => _keptKeys;
 
     public double Fraction => 0;
 
@@ -48,7 +52,7 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
         sourceEpoch == 0 || IgnoresVersions ? Task.CompletedTask : _epoch.RaiseAboveAsync(sourceEpoch, stop);
 
     public Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) =>
-        new RecordLoader(client, step, stop) { KeepsExistingKeys = KeepsExistingKeys }.WriteAsync(records);
+        new RecordLoader(client, step, stop) { OnKept = KeepsExistingKeys ? _keptKeys.Enqueue : null }.WriteAsync(records);
 
     public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) =>
         new RecordLoader(client, step, stop).DeleteAsync(keys);

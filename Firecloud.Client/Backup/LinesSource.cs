@@ -40,10 +40,8 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
             if (text.Span.Trim(" \t\r"u8).IsEmpty)
                 continue;
             var record = FirecloudLines.Read(text, lines.LineNumber);
-            var database = DatabaseKeys.GetNumber(record.Key);
-            _databases.Add(database);
-            if (Prefix.Length > 0)
-                record = record with { Key = DatabaseKeys.ToKey(database, [.. Prefix, .. DatabaseKeys.TrimPrefix(record.Key)]) };
+            _databases.Add(DatabaseKeys.GetNumber(record.Key));
+            record = record.PrependToName(Prefix);
             var limitError = IsCompared ? null : limits.ValidateStored(record.Key, Chunks.GetLimitedBytes(record));
             if ((limitError ?? chunks.Validate(record)) is { } error)
                 throw new ImportLineException(lines.LineNumber, error);

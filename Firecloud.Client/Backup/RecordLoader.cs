@@ -29,8 +29,10 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     /// </summary>
     public bool RestoresCell { get; init; }
 
-    /// <inheritdoc cref="ITransferTarget.KeepsExistingKeys"/>
-    public bool KeepsExistingKeys { get; init; }
+    /// <summary>
+    /// Gets the thread-safe receiver of each key that is not written because it exists, or null to replace such keys.
+    /// </summary>
+    public Action<byte[]>? OnKept { get; init; }
 
     /// <summary>
     /// Writes records that a <see cref="ChunkValidator"/> has accepted, and then reports the progress step as complete.
@@ -160,7 +162,11 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         var results = new OperationResult[writes.Count];
         var next = 0;
         for (var i = 0; i < results.Length; i++)
+        {
             results[i] = commits[i] is { } commit ? await commit.ConfigureAwait(false) : sent[next++];
+            if (results[i] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })
+                OnKept?.Invoke(writes[i].Key.Bytes);
+        }
         return results;
     }
 
@@ -257,7 +263,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
                 : restore.CommitRegistered(put, registration.FirstEntry, AttemptTimeoutMs, priority);
             // The transaction is not cancellable, because a cancellation would leave its lock behind.
             await client.Transactions.RunAsync(phases, client.Operations.Flow, CancellationToken.None).ConfigureAwait(false);
-            return restore.Result!.Value;
+            return restore.Result!.Value with { Outcome = restore.Outcome };
         }
     }
 
@@ -283,7 +289,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             );
     }
 
-    private Operation CreateWrite(BackupRecord record) => KeepsExistingKeys ? record.ToPutIfAbsent() : record.ToPut();
+    private Operation CreateWrite(BackupRecord record) => OnKept is null ? record.ToPut() : record.ToPutIfAbsent();
 
     private Operation Mark(Operation put, BackupRecord record) =>
         put with

@@ -64,8 +64,9 @@ internal static class RestoreTarget
 
     private static FirecloudRefusedException CreateError() =>
         new(
-            "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --overwrite to "
-                + "replace existing keys. --resume completes an interrupted restore if clients have not changed any key since."
+            "The cluster already contains keys, so nothing was written. Restore into an empty cluster, use --prefix or "
+                + "--database to restore only missing keys, or use --overwrite to discard the newer contents of existing keys. "
+                + "--resume completes an interrupted restore if clients have not changed any key since."
         );
 
     // Returns true if a stored record is a restored copy of a backup record. A copy always gets a new version, so an equal

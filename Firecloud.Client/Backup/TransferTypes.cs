@@ -21,6 +21,9 @@ internal interface ITransferTarget : ITransferSource
     /// <summary>Gets a value indicating whether a key is written only if it is absent at the time of the write.</summary>
     bool KeepsExistingKeys => false;
 
+    /// <summary>Gets the keys that were not written, because they existed at the time of the write.</summary>
+    IReadOnlyCollection<byte[]> KeptKeys => [];
+
     /// <summary>Returns the reason why the client may not access a key of the target, or null if none is known.</summary>
     string? GetDenial(byte[] key) => null;
 

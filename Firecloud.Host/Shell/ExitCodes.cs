@@ -26,6 +26,9 @@ internal static class ExitCodes
     /// <summary>The command completed, but its result could not be written to standard output.</summary>
     public const int OutputFailed = 6;
 
+    /// <summary>A restore completed, but kept existing keys that differ from the backup.</summary>
+    public const int KeysKept = 7;
+
     /// <summary>An unhandled exception occurred, which indicates a bug.</summary>
     public const int InternalError = 70;
 

@@ -38,25 +38,29 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await node.Client.PutAsync("p:changed", "new");
 
         await RunAsync(3, "restore", file, "--prefix", "typo:");
-        Assert.Equal("new - - -", await RestoreAsync("--prefix", "p:", "--dry-run"));
-        Assert.Equal("new old - -", await RestoreAsync("--prefix", "p:"));
+        Assert.Equal("new - - -", await RestoreAsync(7, "--prefix", "p:", "--dry-run"));
+        Assert.Equal("new old - -", await RestoreAsync(7, "--prefix", "p:"));
         Assert.Contains(
             "other databases (3)",
-            (await RunAsync(0, "restore", file, "--prefix", "p:")).Errors,
+            (await RunAsync(7, "restore", file, "--prefix", "p:")).Errors,
             StringComparison.Ordinal
         );
-        Assert.Equal("old old old -", await RestoreAsync("--database", "0", "--overwrite"));
-        Assert.Equal("old old old old", await RestoreAsync("--prefix", "p:", "--database", "3"));
+        Assert.Equal("old old old -", await RestoreAsync(0, "--database", "0", "--overwrite"));
+        Assert.Equal("old old old old", await RestoreAsync(0, "--prefix", "p:", "--database", "3"));
         Assert.Equal(epoch, (await ClusterView.FetchAsync(node.Client, default)).Configuration.Epoch);
         await RunAsync(0, "delete-prefix", "p:", "--database", "3");
-        Assert.Equal("old old old -", await RestoreAsync("--prefix", "p:", "--dry-run"));
+        Assert.Equal("old old old -", await RestoreAsync(0, "--prefix", "p:", "--dry-run"));
+        await RunAsync(0, "restore", file, "--add-prefix", "r:");
+        Assert.Equal("r:p:3\n", (await RunAsync(0, "scan", "--database", "3")).Output);
+        Assert.Equal(3, await node.Client.DeletePrefixAsync("r:"));
+        await RunAsync(0, "delete-prefix", "r:", "--database", "3");
         await DeleteAllAsync();
 
         Task DeleteAllAsync() => Task.WhenAll(keys.Select(key => node.Client.DeleteAsync(key)));
 
-        async Task<string> RestoreAsync(params string[] arguments)
+        async Task<string> RestoreAsync(int exitCode, params string[] arguments)
         {
-            await RunAsync(0, ["restore", file, .. arguments]);
+            await RunAsync(exitCode, ["restore", file, .. arguments]);
             var entries = await Task.WhenAll(keys.Select(key => node.Client.GetAsync(key)));
             return string.Join(' ', entries.Select(entry => entry?.Text ?? "-"));
         }

@@ -25,6 +25,9 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// <summary>Gets the result of the latest commit attempt, or null until that attempt completes.</summary>
     public OperationResult? Result => _transaction?.Result;
 
+    /// <summary>Gets the outcome of the root's put, which may be conditional. It is valid only after a commit.</summary>
+    public Outcome Outcome { get; private set; }
+
     public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>
         (PageKeys.Create(key, TreeId, page.Id), Operation.Put(page.Value));
 
@@ -65,7 +68,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
             foreach (var preparation in prepare(transaction.Attempt!))
                 yield return preparation;
             var root = TreeRoot.Decode(put.ValueKind, put.Value!) with { Id = TreeId };
-            target.Run(put with { Value = root.Encode() }, int.MaxValue);
+            Outcome = target.Run(put with { Value = root.Encode() }, int.MaxValue).Outcome;
         }
     }
 

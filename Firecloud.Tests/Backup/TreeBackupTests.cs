@@ -1,5 +1,6 @@
 // Tests backup, restore, export and import of lists and large collections in a running cluster.
 using System.IO.Pipelines;
+using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cells;
@@ -31,6 +32,42 @@ public sealed class TreeBackupTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact, Trait("Category", "Extended")]
+    public async Task Restore_under_another_prefix_keeps_the_database_contents_and_expiration_of_each_key()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], SmallPages);
+        await using var client = await ConnectAsync(cluster);
+        BackupRecord[] inDatabase = [.. Create("{tag}", ValueKind.List, 150)];
+        await ImportAsync(
+            client,
+            [.. Samples, .. inDatabase.Select(each => each with { Key = DatabaseKeys.ToKey(3, each.Key) })]
+        );
+        using var reader = new BackupReader((await FirecloudBackup.BackupAsync(client, _directory)).File);
+
+        var view = await ClusterView.FetchAsync(client, default);
+        var source = new BackupSource(reader, [], default) { AddedPrefix = [.. "r:"u8] };
+        var target = new ClusterKeys(client, view, default)
+        {
+            Prefixes = source.StoredPrefixes,
+            IgnoresVersions = true,
+            KeepsExistingKeys = true,
+        };
+        using var transfer = new Transfer(source, target, default);
+        await transfer.CompareAsync(view.Limits, client.Time, null);
+        await transfer.WriteAsync("restore", deletesExtraKeys: false, null);
+
+        Assert.Empty(target.KeptKeys);
+        AssertEqual(
+            [
+                .. Samples,
+                .. Samples.Select(each => each with { Key = [.. "r:"u8, .. each.Key] }),
+                .. inDatabase.Select(each => each with { Key = DatabaseKeys.ToKey(3, each.Key) }),
+                .. inDatabase.Select(each => each with { Key = DatabaseKeys.ToKey(3, [.. "r:{tag}"u8]) }),
+            ],
+            await ExportAsync(client)
+        );
+    }
+
+    [Fact, Trait("Category", "Extended")]
     public async Task Prefix_restore_recreates_missing_keys_but_keeps_those_written_after_the_comparison()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], SmallPages);
@@ -51,6 +88,7 @@ public sealed class TreeBackupTests : IDisposable
             await client.PutAsync(key, "new");
         await transfer.WriteAsync("restore", deletesExtraKeys: false, null);
 
+        Assert.Equal(rewritten.Order(), target.KeptKeys.Select(Encoding.UTF8.GetString).Order());
         foreach (var key in rewritten)
         {
             Assert.Equal("new", (await client.GetAsync(key))!.Text);

@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.Text;
 using Firecloud.Client.Backup;
 using Firecloud.Host.Options;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands.Backups;
 
@@ -17,11 +16,18 @@ internal static class RestoreCommand
     private static readonly Option<string?> Database = KeyValueArguments.CreateDatabaseOption(
         "Restore only the missing keys of this Redis database. With --prefix, the default is 0."
     );
+    private static readonly Option<string?> AddPrefix = new("--add-prefix")
+    {
+        Description = "Prepend this text to each key. Without --prefix and --database, this restores the keys of all databases.",
+    };
     private static readonly Option<bool> DryRun = new("--dry-run")
     {
-        Description = "With --prefix or --database, list the missing and different keys, and write nothing.",
+        Description = "With --prefix, --database or --add-prefix, list the missing and different keys, and write nothing.",
     };
-    private static readonly Option<bool> Overwrite = new("--overwrite") { Description = "Replace keys that already exist." };
+    private static readonly Option<bool> Overwrite = new("--overwrite")
+    {
+        Description = "Replace existing keys, which discards their newer contents.",
+    };
     private static readonly Option<bool> Resume = new("--resume") { Description = "Complete an interrupted restore of FILE." };
     private static readonly Option<int?> Cell = new("--cell")
     {
@@ -36,6 +42,9 @@ internal static class RestoreCommand
     private static readonly Option<bool> Skip = MigrationCommands.Skip;
     private static readonly Option<bool> IgnoreVersions = MigrationCommands.IgnoreVersions;
 
+    // Each of these options selects the restore of individual keys into a cluster that is in use.
+    private static readonly Option<string?>[] KeyOptions = [Prefix, Database, AddPrefix];
+
     public static Command Create()
     {
         var command = BackupCommands.CreateCommand(
@@ -43,26 +52,26 @@ internal static class RestoreCommand
             "Restore a backup into an empty, running cluster, or only the missing keys of a prefix or a database. "
                 + "The file is verified before any key is written.",
             File,
-            [Prefix, Database, DryRun, Skip, Overwrite, Resume, Cell, OtherCluster, Partial, IgnoreVersions]
+            [Prefix, Database, AddPrefix, DryRun, Skip, Overwrite, Resume, Cell, OtherCluster, Partial, IgnoreVersions]
         );
         command.Validators.Add(result =>
         {
             var isCell = result.GetResult(Cell) is not null;
-            var selectsKeys = result.GetResult(Prefix) is not null || result.GetResult(Database) is not null;
+            var selectsKeys = KeyOptions.Any(option => result.GetResult(option) is not null);
             if (isCell && result.GetValue(IgnoreVersions))
                 result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
             if (isCell && (selectsKeys || result.GetValue(Overwrite)))
-                result.AddError("--cell restores all keys of a cell. Omit --prefix, --database and --overwrite.");
+                result.AddError("--cell restores all keys of a cell. Omit --prefix, --database, --add-prefix and --overwrite.");
             if (!isCell && result.GetValue(OtherCluster))
                 result.AddError("Only --cell refuses the backup of another cluster. Omit --other-cluster.");
             foreach (var option in new[] { DryRun, Skip }.Where(option => !selectsKeys && result.GetValue(option)))
-                result.AddError($"{option.Name} requires --prefix or --database.");
+                result.AddError($"{option.Name} requires --prefix, --database or --add-prefix.");
         });
         command.SetAction((parsed, stop) => SelectsKeys(parsed) ? RestoreKeysAsync(parsed, stop) : RestoreAllAsync(parsed, stop));
         return command;
     }
 
-    private static bool SelectsKeys(ParseResult parsed) => (parsed.GetValue(Prefix) ?? parsed.GetValue(Database)) is not null;
+    private static bool SelectsKeys(ParseResult parsed) => KeyOptions.Any(option => parsed.GetValue(option) is not null);
 
     private static Task<int> RestoreAllAsync(ParseResult parsed, CancellationToken stop) =>
         BackupCommands.RunAsync(parsed, modifiesCluster: true, async (client, progress) =>
@@ -93,7 +102,7 @@ internal static class RestoreCommand
     private static Task<int> RestoreKeysAsync(ParseResult parsed, CancellationToken stop)
     {
         var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(Prefix) ?? "");
-        var storedPrefix = DatabaseKeys.ToKey(KeyValueArguments.GetDatabase(parsed), prefix);
+        var isWholeBackup = (parsed.GetValue(Prefix) ?? parsed.GetValue(Database)) is null;
         var policy = new TransferPolicy("restore", parsed.GetValue(DryRun), parsed.GetValue(Skip), parsed.GetValue(Overwrite))
         {
             Unlisted = KeyStatus.Extra,
@@ -114,10 +123,14 @@ internal static class RestoreCommand
                     using var reader = new BackupReader(path);
                     if (!parsed.GetValue(Partial))
                         FirecloudBackup.ThrowIfPartial(reader.Header);
-                    var source = new BackupSource(reader, storedPrefix, stop);
+                    var source = new BackupSource(reader, prefix, stop)
+                    {
+                        Database = isWholeBackup ? null : KeyValueArguments.GetDatabase(parsed),
+                        AddedPrefix = Encoding.UTF8.GetBytes(parsed.GetValue(AddPrefix) ?? ""),
+                    };
                     var target = new ClusterKeys(client, cluster, stop)
                     {
-                        Prefixes = [storedPrefix],
+                        Prefixes = source.StoredPrefixes,
                         // The cluster that was backed up already issues higher versions than those in the backup.
                         IgnoresVersions = parsed.GetValue(IgnoreVersions) || reader.Header.ClusterId == cluster.ClusterId,
                         KeepsExistingKeys = !policy.Overwrites,

@@ -32,12 +32,12 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             await ShowProgressAsync(progress => transfer.CompareAsync(limits, TimeProvider.System, progress));
         else if (canReadTwice)
             await ShowProgressAsync(transfer.CheckAsync);
-        return await ReportAndWriteAsync(transfer, to.KeepsExistingKeys);
+        return await ReportAndWriteAsync(transfer, to);
     }
 
     private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
 
-    private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer, bool keepsExistingKeys)
+    private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer, ITransferTarget target)
     {
         foreach (var (status, key, reason) in transfer.ReadFindings())
         {
@@ -59,25 +59,38 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         List<string> refusals = [];
         if (unaccepted > 0)
             refusals.Add($"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.");
-        if (different > 0 && !policy.Overwrites && !keepsExistingKeys)
+        if (different > 0 && !policy.Overwrites && !target.KeepsExistingKeys)
             refusals.Add($"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.");
         if (policy.DeletesExtraKeys && extra > 0 && toWrite + transfer.Count(KeyStatus.Equal) == 0)
             refusals.Add("The source has no keys to copy, so --delete-extra would delete all keys. Check the source.");
         if (refusals.Count > 0)
             throw new FirecloudRefusedException($"No keys were written. {string.Join(' ', refusals)}");
 
-        var written = Printer.FormatCount(toWrite, "key");
         var deleted = policy.DeletesExtraKeys ? extra : 0;
-        var hint = different > 0 && !policy.Overwrites ? ". The different keys are kept. To replace them, add --overwrite." : "";
+        var kept = target.KeepsExistingKeys ? different : 0;
         if (policy.IsDryRun)
-            return () => PrintSummary(transfer, ExitCodes.Success, $"Would write {written} and delete {deleted}{hint}");
+            return () => PrintChanges(transfer, kept, $"Would write {Printer.FormatCount(toWrite, "key")} and delete {deleted}");
         HasStartedWriting = true;
         await ShowProgressAsync(progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress));
+        // A queue that is in use can be absent during the comparison, and exist again a moment later.
+        foreach (var key in target.KeptKeys)
+            Printer.PrintFinding(json, GetName(KeyStatus.Different), key, "The key was created during the restore.");
+        var written = Printer.FormatCount(toWrite - target.KeptKeys.Count, "key");
         if (policy.Compares)
-            return () => PrintSummary(transfer, ExitCodes.Success, $"Wrote {written} and deleted {deleted}{hint}");
+            return () => PrintChanges(transfer, kept + target.KeptKeys.Count, $"Wrote {written} and deleted {deleted}");
         var lines = transfer.WrittenRecords;
         return () =>
             Printer.PrintResult(json, ExitCodes.Success, $"Imported {Printer.FormatCount(lines, "line")}", ("lines", lines));
+    }
+
+    private int PrintChanges(Transfer transfer, long keptKeys, string text)
+    {
+        if (keptKeys == 0)
+            return PrintSummary(transfer, ExitCodes.Success, text);
+        var advice =
+            $"The backup's version of {Printer.FormatCount(keptKeys, "existing key")} is not restored. "
+            + "To restore it under another name, use --add-prefix with an unused prefix, such as restored:";
+        return PrintSummary(transfer, ExitCodes.KeysKept, $"{text}\n{advice}");
     }
 
     private int PrintSummary(Transfer transfer, int code, string text)
