@@ -66,6 +66,19 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         }
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Dry_run_of_delete_prefix_lists_ten_keys_and_deletes_nothing()
+    {
+        string[] names = [.. Enumerable.Range(10, 12).Select(i => $"d:{i}")];
+        foreach (var name in names)
+            await node.Client.PutAsync(StoreKey.FromStored(DatabaseKeys.ToKey(2, new Key(name).Bytes)), "v");
+
+        var preview = await RunAsync(0, "delete-prefix", "d:", "--database", "2", "--dry-run");
+
+        Assert.Equal([.. names[..10], "Would delete 12 keys", ""], preview.Output.Split('\n'));
+        Assert.Equal("Deleted 12 keys\n", (await RunAsync(0, "delete-prefix", "d:", "--database", "2")).Output);
+    }
+
     [Fact]
     public async Task Backup_and_export_files_round_trip_all_keys()
     {

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Firecloud.Client;
 using Firecloud.Client.Ranges;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
@@ -8,6 +9,13 @@ namespace Firecloud.Host.Commands.Data;
 /// <summary>Defines the <c>delete-prefix</c> command, which deletes all keys that have a given prefix.</summary>
 internal static class DeletePrefixCommand
 {
+    private const int SampleKeys = 10;
+
+    private static readonly Option<bool> DryRun = new("--dry-run")
+    {
+        Description = $"Count the keys and list the first {SampleKeys}, but delete nothing.",
+    };
+
     public static Command Create(Option<bool> json)
     {
         var prefix = new Argument<string>("PREFIX") { Description = "The prefix of the keys to delete. It must not be empty." };
@@ -24,11 +32,17 @@ internal static class DeletePrefixCommand
         );
         command.Arguments.Add(prefix);
         command.Options.Add(KeyValueArguments.DatabaseOption);
+        command.Options.Add(DryRun);
         command.Options.Add(json);
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
                     var database = KeyValueArguments.GetDatabase(parseResult);
+                    if (parseResult.GetValue(DryRun))
+                    {
+                        var range = KeyRange.Prefix(parseResult.GetValue(prefix)!) with { Database = database };
+                        return await PreviewAsync(client, range, isJson, cancellationToken);
+                    }
                     var keys = await ProgressBar.RunAsync(isJson, bar =>
                         PrefixDeletion.RunAsync(
                             client.Operations,
@@ -42,5 +56,20 @@ internal static class DeletePrefixCommand
                     return Printer.PrintResult(isJson, ExitCodes.Success, text, ("keys", keys));
                 }));
         return command;
+    }
+
+    private static async Task<int> PreviewAsync(FirecloudClient client, KeyRange range, bool json, CancellationToken stop)
+    {
+        var keys = 0L;
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues: false);
+        await foreach (var page in pages.Select(each => each.ToNames(range.Database)).WithCancellation(stop))
+        {
+            foreach (var entry in page.Entries)
+            {
+                if (++keys <= SampleKeys)
+                    Printer.PrintRow(json, null, entry.Key.Bytes, null);
+            }
+        }
+        return Printer.PrintResult(json, ExitCodes.Success, $"Would delete {Printer.FormatCount(keys, "key")}", ("keys", keys));
     }
 }
