@@ -13,6 +13,9 @@ namespace Firecloud.Actors.Access;
 /// </param>
 internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider? time)
 {
+    /// <summary>The outcome of a command that has begun.</summary>
+    public const string Started = "started";
+
     /// <summary>The outcome of a command that was executed.</summary>
     public const string Ran = "ran";
 

@@ -28,7 +28,7 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
         kind != AuditKind.Off && _writer.AdmitRefusal(command.User, command.ClientAddress) ? OnEnded(command, reply) : reply;
 
     /// <summary>Logs the start of a command, so that it is audited even if the node stops before the outcome is known.</summary>
-    public void OnStarted(IssuedCommand command) => Write(command, "started");
+    public void OnStarted(IssuedCommand command) => Write(command, AuditWriter.Started);
 
     /// <summary>Records the outcome of a command, and returns the reply.</summary>
     public AdminReply OnEnded(IssuedCommand command, AdminReply reply)

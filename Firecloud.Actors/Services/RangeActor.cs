@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
@@ -9,6 +10,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -35,6 +37,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private const int TickMs = 20;
 
     private readonly DenialAudit _denials = new(Context.System);
+    private readonly AuditWriter _deletions = new(Logging.GetLogger(Context.System, "clients"), "requests", time: null);
     private readonly RangeReader _reader;
     private readonly CrossCellReader _cells;
     private readonly RemoteActors _otherNodes = new(
@@ -130,14 +133,34 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         var error =
             request.InLeafOrder ? "Clients cannot read in leaf order. Read in key order instead."
             : needsAdmin ? caller.GetDenial(AccessLevel.Admin)
+            : request.IsDeletionNotice ? caller.GetDenial(AccessLevel.Write) ?? caller.GetDenial(request.Interval, scope)
             : caller.GetDenial(request.Interval, scope);
         if (error is not null)
         {
-            _denials.Log(_node, caller, "Range", request.Interval.Start);
+            _denials.Log(_node, caller, GetAuditName(request), DatabaseKeys.TrimPrefix(request.Interval.Start));
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
         }
-        else
+        else if (!request.IsDeletionNotice || TryAuditDeletion(request, caller))
             _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
+    }
+
+    // While the log has a backlog, the notice is treated as lost, so that a client cannot displace other entries.
+    private bool TryAuditDeletion(RangeRequest notice, Caller caller)
+    {
+        if (_node.Settings.Security.Audit == AuditKind.Off)
+            return true;
+        if (LogWriter.Output.HasAuditBacklog)
+            return false;
+        var address = Caller.DescribeAddress(Context.System, caller.Requester);
+        var prefix = DatabaseKeys.ToName(notice.Interval.Start);
+        _deletions.Write(caller.Principal.Name, address, AuditWriter.Started, GetAuditName(notice), [prefix]);
+        return true;
+    }
+
+    private static string GetAuditName(RangeRequest request)
+    {
+        var name = request.IsDeletionNotice ? "DeletePrefix" : "Range";
+        return DatabaseKeys.GetNumber(request.Interval.Start) is not 0 and var database ? $"{name}@{database}" : name;
     }
 
     private void SendOutput()

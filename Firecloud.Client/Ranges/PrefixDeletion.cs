@@ -32,6 +32,7 @@ internal static class PrefixDeletion
 
         async Task<long> DeleteAsync()
         {
+            await SendNoticeAsync(store, range, stop).ConfigureAwait(false);
             var total = await FirecloudScans.CountForProgressAsync(store, [range], progress, stop).ConfigureAwait(false);
             var step = new ProgressStep("delete", progress) { Total = total };
             BatchSender send = deletes => store.RunBatchAsync(deletes, store.Timeout, isInternal: false, stop);
@@ -89,6 +90,19 @@ internal static class PrefixDeletion
                     yield return (entry.Key, delete);
             }
         }
+    }
+
+    // The nodes could not otherwise distinguish the deletion from single deletes, which they do not audit by default.
+    private static async Task SendNoticeAsync(StoreOperations store, KeyRange range, CancellationToken stop)
+    {
+        var keys = DatabaseKeys.ToKeys(range.Database, range.Remaining);
+        var notice = RangeRequest.ForDeletionNotice(keys, (int)store.Timeout.TotalMilliseconds) with
+        {
+            InAllDatabases = range.Database != 0,
+        };
+        var response = await store.Ranges.ReadAsync(notice, stop).ConfigureAwait(false);
+        if (response.Refusal is { Reason: not RefusalCode.BadRequest } refusal)
+            throw ResultConverter.GetException(refusal, stop)!;
     }
 
     private static void ThrowIfFailed(RangeDeletion deletion, CancellationToken stop)

@@ -43,6 +43,15 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets a value indicating whether a client reads the stored keys of all databases, not only database 0.</summary>
     public bool InAllDatabases { get; init; }
 
+    /// <summary>Gets a value indicating whether the request was created by <see cref="ForDeletionNotice"/>.</summary>
+    public bool IsDeletionNotice => Limit == 0;
+
+    /// <summary>
+    /// Creates a request that only records in the audit log that a client starts to delete a prefix. It is marked by an invalid
+    /// limit, so that nodes of all versions can decode it. They all refuse it with <see cref="RefusalCode.BadRequest"/>.
+    /// </summary>
+    public static RangeRequest ForDeletionNotice(KeyInterval keys, int timeoutMs) => new(keys, 0, timeoutMs);
+
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
 }

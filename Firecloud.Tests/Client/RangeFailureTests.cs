@@ -93,7 +93,8 @@ public sealed class RangeFailureTests
     public async Task DeletePrefixAsync_is_refused_only_when_it_has_deleted_nothing()
     {
         await using var node = new RangeNode();
-        node.Script(OneKey, OneKey with { Remaining = KeyInterval.All }, Refuse(RefusalCode.BadRequest));
+        var notice = Refuse(RefusalCode.BadRequest);
+        node.Script(notice, OneKey, notice, OneKey with { Remaining = KeyInterval.All }, Refuse(RefusalCode.BadRequest));
         var refused = node.Client.DeletePrefixAsync("k");
         await node.Gateway.RespondAsync(ScriptedNode.NoQuorum);
         Assert.Equal(RefusalReason.NoQuorum, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => refused)).Reason);

@@ -6,6 +6,7 @@ using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Coordinator;
 using Firecloud.Client;
+using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -148,6 +149,11 @@ public sealed partial class AuditCoverageTests
         http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         using var response = await http.DeleteAsync(new Uri($"http://{web.Address}/API/v1/keys/?limit=5&prefix=a%FF"));
         Assert.Equal("ran DELETE /api/v1/keys?prefix=a%FF", ReadNextAuditEntry(inbox));
+        await client.PipelineAsync(["SELECT", "3"], ["FIRECLOUD.DELPREFIX", "b"], ["SET", "c d", "1"]);
+        Assert.Equal("ran FIRECLOUD.DELPREFIX@3 b", ReadNextAuditEntry(inbox));
+        await using var library = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
+        Assert.Equal(1, await PrefixDeletion.RunAsync(library.Operations, "c ", database: 3, null, default));
+        Assert.Equal(@"started DeletePrefix@3 c\x20", ReadNextAuditEntry(inbox));
     }
 
     [Fact]

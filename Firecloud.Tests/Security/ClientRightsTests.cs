@@ -307,6 +307,10 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         Assert.Matches(@"Audit: app at 127\.0\.0\.1:\d+ ran Put app:audited\\n\\x20x$", ReadEntry("app:audited"));
         await AssertDeniedAsync(() => App.TryLockAsync(new string('j', 200)), "outside");
         Assert.Matches(@"Audit: app at \S+ was refused Lock\.\S+ j{128}…$", ReadEntry("jjj"));
+        await App.DeletePrefixAsync("app:gone");
+        Assert.Matches(@"Audit: app at \S+ started DeletePrefix app:gone$", ReadEntry("app:gone"));
+        await AssertDeniedAsync(() => fixture.Reader.DeletePrefixAsync("kept"), "may only read");
+        Assert.Matches(@"Audit: reader at \S+ was refused DeletePrefix kept$", ReadEntry("kept"));
 
         string ReadEntry(string key) =>
             $"{((Info)inbox.Receive(Timeout)).Message}" is var text && text.Contains(key, StringComparison.Ordinal)
