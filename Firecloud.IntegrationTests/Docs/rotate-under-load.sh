@@ -16,6 +16,12 @@ rejects() { ! accepts "$@"; }
 serves_certificate() { openssl s_client -connect "$1:7379" < /dev/null | openssl x509 | cmp - "$cluster/$1/tls.crt"; }
 replace() { (umask 077 && cat > "$1.new") && mv "$1.new" "$1"; }
 
+names_primary() {
+    REDISCLI_AUTH="$(cat $cluster/app-password)" redis-cli -h "$1" -p 7479 --tls --cacert $cluster/ca.crt --user app \
+        SENTINEL get-master-addr-by-name firecloud | paste -s | grep -P '^10\.0\.0\.\d\t7379$'
+}
+for machine in $machines; do wait_until names_primary $machine; done
+
 # Only the readiness probe gates the restart. The machine that is named in the argument loses its disk.
 restart_all() {
     for machine in $machines; do

@@ -5,6 +5,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Coordinator;
+using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Messages;
@@ -16,6 +17,7 @@ using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Logs;
+using StackExchange.Redis;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
@@ -154,6 +156,22 @@ public sealed partial class AuditCoverageTests
         await using var library = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
         Assert.Equal(1, await PrefixDeletion.RunAsync(library.Operations, "c ", database: 3, null, default));
         Assert.Equal(@"started DeletePrefix@3 c\x20", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
+    public async Task Audit_log_omits_the_handshake_of_StackExchange_Redis_for_a_user_with_prefixes()
+    {
+        var (password, hash) = PasswordHash.Generate();
+        var users = $"firecloud.security {{ audit = admin, users = [\"default {hash} write app:\"] }}";
+        await using var cluster = await InProcessCluster.StartAsync([1], $"{Settings}\n{users}");
+        var resp = await cluster.StartRespServerAsync(0);
+        using var inbox = Subscribe(cluster);
+
+        await using var redis = await ConnectionMultiplexer.ConnectAsync($"{resp.Address},password={password}");
+        foreach (var key in new[] { "__Booksleeve_TieBreak", "other" })
+            await Assert.ThrowsAsync<RedisServerException>(() => redis.GetDatabase().StringGetAsync(key));
+
+        Assert.Equal("was refused GET other", ReadNextAuditEntry(inbox));
     }
 
     [Fact]

@@ -34,6 +34,9 @@ internal static class CommandAudit
         (call.Command as ScriptInvocation)?.AuditDeferredDenials();
         if (!IsAudited(call) && !(IsDenial(call.Rejection ?? error) && call.Server.Audit.Kind != AuditKind.Off))
             return;
+        // StackExchange.Redis sends this read whatever the prefixes of its user, and ignores the denial.
+        if (ReportedRole.ReadsTieBreaker(call))
+            return;
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
         call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, GetName(call), GetArguments(call), outcome);

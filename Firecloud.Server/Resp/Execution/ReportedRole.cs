@@ -28,6 +28,10 @@ internal sealed class ReportedRole
     /// <summary>True if the client can be moved and still regards this node as a master.</summary>
     public bool NeedsCheck => _isMovable && !_isReplica;
 
+    /// <summary>Returns true for the read that the client's handshake includes unless the client uses Sentinel.</summary>
+    public static bool ReadsTieBreaker(CommandCall call) =>
+        call is { Count: 2, Spec.Name: "GET" } && call[1].AsSpan().SequenceEqual("__Booksleeve_TieBreak"u8);
+
     /// <summary>Records that the connection has received a command.</summary>
     public void OnCommand(CommandCall call)
     {
@@ -35,8 +39,7 @@ internal sealed class ReportedRole
             return;
         // During a departure, the client also sends a few commands to nodes that it does not select.
         _isInUse = call.Server.Node.Service.Departure is null;
-        // The client's handshake reads this key unless the client uses Sentinel.
-        _isDirect |= call.Count == 2 && call[1].AsSpan().SequenceEqual("__Booksleeve_TieBreak"u8);
+        _isDirect |= ReadsTieBreaker(call);
     }
 
     /// <summary>Returns the role for the client's current check.</summary>
