@@ -1,4 +1,5 @@
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -39,6 +40,44 @@ public sealed class ChartInstallTests
         await RunHelmAsync(kubernetes, ["upgrade", .. release, $"{set}image.tag=9.9.9"]);
     }
 
+    [ConditionalFact(Needs.Helm, Needs.Kubernetes)]
+    public async Task Upgrade_restores_a_backup_once_and_enlarges_the_volumes_without_replacing_a_pod()
+    {
+        await using var kubernetes = new KubernetesServers();
+        await kubernetes.WaitUntilReadyAsync();
+        kubernetes.StartControllers();
+        await kubernetes.AddWorkersAsync("abc");
+        await AddVolumesAsync(kubernetes);
+        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        string[] upgrade = ["upgrade", "db", Chart.SourceDirectory, "--reuse-values"];
+        string[] members = ["db-0", "db-1", "db-2", "db-3"];
+        string[] getPodIds = ["get", "pod", .. members, "-o=jsonpath={.items[*].metadata.uid}"];
+        var podIds = await RunKubectlAsync(getPodIds);
+
+        string[] restore = ["--set=restore.file=a", """--set-json=restore.options=["--prefix={a},b"]"""];
+        var job = Regex.Match(await RunHelmAsync(kubernetes, [.. upgrade, .. restore]), @"job/\S+").Value;
+        string[] getJob = ["get", job, "-o=jsonpath={.metadata.uid} {.spec.template.spec.containers[0].args}"];
+        var restored = await RunKubectlAsync(getJob);
+        Assert.EndsWith("""["restore","/backups/a","--prefix={a},b"]""", restored, StringComparison.Ordinal);
+
+        const string Size = """--patch={"spec":{"resources":{"requests":{"storage":"20Gi"}}}}""";
+        await RunKubectlAsync(["patch", "pvc", .. members.Select(member => $"data-{member}"), Size]);
+        await RunKubectlAsync("delete", "statefulset", "db", "--cascade=orphan");
+        await RunHelmAsync(kubernetes, [.. upgrade, "--wait", "--set=storage.size=20Gi"]);
+        Assert.Equal(podIds, await RunKubectlAsync(getPodIds));
+        Assert.Equal(restored, await RunKubectlAsync(getJob));
+
+        var notes = await RunHelmAsync(kubernetes, [.. upgrade, "--set=restore.file=", "--set-json=restore.options=[]"]);
+        Assert.DoesNotContain("job/", notes, StringComparison.Ordinal);
+
+        async Task<string> RunKubectlAsync(params string[] arguments)
+        {
+            var run = await kubernetes.RunKubectlAsync("", arguments);
+            Assert.True(run.ExitCode == 0, $"{run}");
+            return run.Output;
+        }
+    }
+
     private static async Task<string> RunHelmAsync(KubernetesServers kubernetes, params string[] arguments)
     {
         var running = kubernetes.RunHelmAsync([.. arguments, "--timeout=50s"]);
@@ -73,6 +112,7 @@ public sealed class ChartInstallTests
             {
               "metadata": { "name": "disk", "annotations": { "storageclass.kubernetes.io/is-default-class": "true" } },
               "provisioner": "kubernetes.io/no-provisioner",
+              "allowVolumeExpansion": true,
               "volumeBindingMode": "WaitForFirstConsumer"
             }
             """;

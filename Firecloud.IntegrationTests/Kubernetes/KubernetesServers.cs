@@ -81,7 +81,7 @@ internal sealed class KubernetesServers : IAsyncDisposable
             $"--kubeconfig={_kubeconfig}",
             "--leader-elect=false",
             "--secure-port=0",
-            "--controllers=statefulset,job,disruption,persistentvolume-binder"
+            "--controllers=statefulset,job,disruption,persistentvolume-binder,garbagecollector"
         );
 
     /// <summary>Adds a worker for each letter, which names its zone.</summary>

@@ -35,6 +35,7 @@ podLabels: {}
 priorityClassName: ""
 
 storage:
+  # To change the size of an existing cluster, see "Enlarge the volumes" in docs/operations/kubernetes.md.
   size: 10Gi
   # An empty string selects the default class.
   className: ""
@@ -69,10 +70,10 @@ backup:
   className: ""
 
 restore:
-  # The name of a file on the backup volume. If it is set, the chart has a Job that restores the file.
+  # The name of a file on the backup volume. If it is set, an installation or upgrade runs a Job that restores the file.
   file: ""
-  # If true, the Job completes an interrupted restore of that file.
-  resume: false
+  # The options of `firecloud restore`, such as ["--prefix=jobs:", "--add-prefix=restored:"] or ["--resume"].
+  options: []
 
 prometheus:
   # Creates a PodMonitor, which logs in with the keys "prometheus-user" and "prometheus-password" of the Secret. With TLS, it

@@ -7,6 +7,10 @@
 {{- $name }}
 {{- end }}
 
+{{- define "firecloud.restoreJob" -}}
+{{ include "firecloud.fullname" . }}-restore-{{ toJson .Values.restore | sha256sum | trunc 8 }}
+{{- end }}
+
 {{- define "firecloud.labels" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
