@@ -16,6 +16,10 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     public const long MinGarbageBytes = 16 << 20;
 
     private double _ageCutoff;
+    private long _garbageBytes;
+
+    /// <summary>Gets the size of the obsolete values that compactions are reclaiming, in bytes.</summary>
+    public long CollectableBytes => _ageCutoff > 0 ? _garbageBytes : 0;
 
     /// <summary>
     /// Returns the fraction of the blob files, starting with the oldest, whose live values should be copied to new files. The
@@ -24,7 +28,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// <param name="fileCount">The number of blob files.</param>
     /// <param name="totalBytes">The size of all blob files.</param>
     /// <param name="garbageBytes">The size of the obsolete values in these files.</param>
-    /// <param name="freeBytes">The free space on the disk.</param>
+    /// <param name="freeBytes">The space that the copies may take.</param>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
     /// <param name="isCollecting">True if the previous result was not 0.</param>
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
@@ -54,19 +58,20 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     }
 
     /// <summary>Starts or stops the garbage collection.</summary>
+    /// <param name="headroomBytes">The part of the free space that new values may use.</param>
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
-    public void Poll(bool isUrgent)
+    public void Poll(long headroomBytes, bool isUrgent)
     {
-        var garbageBytes = directory.GetNumericProperty("rocksdb.live-blob-file-garbage-size");
+        _garbageBytes = directory.GetNumericProperty("rocksdb.live-blob-file-garbage-size");
         var cutoff =
-            garbageBytes == 0
+            _garbageBytes == 0
                 ? 0
                 : GetAgeCutoff(
                     directory.GetNumericProperty("rocksdb.num-blob-files"),
                     directory.GetNumericProperty("rocksdb.live-blob-file-size"),
-                    garbageBytes,
-                    directory.Space.FreeBytes,
-                    directory.Space.HeadroomBytes,
+                    _garbageBytes,
+                    directory.Space.IsFull ? directory.Space.FreeBytes : directory.Space.HeadroomBytes,
+                    headroomBytes,
                     isCollecting: _ageCutoff > 0,
                     isUrgent
                 );

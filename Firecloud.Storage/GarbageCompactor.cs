@@ -39,6 +39,9 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
 
     public GarbageTotals Replaced => new(Interlocked.Read(ref _replacedBytes), Interlocked.Read(ref _replacedBlobBytes));
 
+    /// <summary>Gets the size of the garbage that no completed compaction covers, in bytes.</summary>
+    public long ReclaimableBytes => Replaced.Bytes - _compacted.Bytes + _expectedBytes;
+
     /// <summary>Gets the amount of garbage below which neither a compaction nor the end of a snapshot helps, in bytes.</summary>
     public long MinGarbageBytes => options.WriteBufferBytes / 2;
 
@@ -50,7 +53,9 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     }
 
     /// <summary>Starts a compaction if one is due.</summary>
-    public void Poll()
+    /// <param name="headroomBytes">The part of the free space that new values may use.</param>
+    /// <param name="hasCaches">True if eviction keeps the store nearly full, so that new values depend on compactions.</param>
+    public void Poll(long headroomBytes, bool hasCaches)
     {
         var reclaimable = directory.Keys.ReplacedBeforeSnapshots ?? Replaced;
         var garbageBytes = reclaimable.Bytes - _compacted.Bytes;
@@ -64,7 +69,13 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
         {
             _expectedBytes = 0;
             var isDue = _hasUncountedGarbage && !(_sinceCompaction?.Elapsed < RetryInterval);
-            if (isDue || IsShortOfSpace(garbageBytes) || FreesMoreThanItWrites(reclaimable))
+            // Each compaction copies only the oldest blob files, so evictions in random order need several.
+            var blobBytes = hasCaches ? directory.Blobs.CollectableBytes : 0;
+            if (
+                isDue
+                || IsShortOfSpace(garbageBytes + blobBytes, headroomBytes, mayRest: !isFull && !hasCaches)
+                || FreesMoreThanItWrites(reclaimable)
+            )
                 Start(reclaimable);
         }
         else if (isFull && garbageBytes >= Math.Max(MinGarbageBytes, _expectedBytes))
@@ -84,11 +95,10 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     }
 
     // Automatic compactions keep the garbage well below a quarter of the data, so more headroom than that needs no help.
-    private bool IsShortOfSpace(long garbageBytes)
+    private bool IsShortOfSpace(long garbageBytes, long headroomBytes, bool mayRest)
     {
-        if (!_wasFull && _sinceCompaction?.Elapsed < IntervalFactor * _duration)
+        if (mayRest && _sinceCompaction?.Elapsed < IntervalFactor * _duration)
             return false;
-        var headroomBytes = directory.Space.HeadroomBytes;
         return garbageBytes >= Math.Max(MinGarbageBytes, headroomBytes) && headroomBytes < directory.GetSize().SizeBytes / 4;
     }
 

@@ -51,8 +51,9 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// Checks the disk space and performs periodic maintenance. This method must be called several times per second, even when
     /// nothing is written.
     /// </summary>
+    /// <param name="cacheMarginBytes">The part of the headroom that caches may not use, so that garbage must not need it.</param>
     /// <returns>The current disk space status.</returns>
-    DiskSpaceStatus Poll();
+    DiskSpaceStatus Poll(long cacheMarginBytes = 0);
 
     /// <summary>Returns the size of the store and the number of bytes that await compaction.</summary>
     (long SizeBytes, long PendingCompactionBytes) GetSize() => default;

@@ -186,7 +186,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
-    public DiskSpaceStatus Poll()
+    public DiskSpaceStatus Poll(long cacheMarginBytes = 0)
     {
         var valueBudgetBytes = Math.Max(LimitBytes / 8, MinValueBudgetBytes);
         // A recovering store must be able to copy all records of the other members, which may have exceeded the limit.

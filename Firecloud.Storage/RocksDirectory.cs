@@ -28,6 +28,7 @@ internal sealed class RocksDirectory : IDisposable
     private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _lastSyncedBatch;
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
+    private long _settledCapacityBytes;
 
     // The field initializers above are the first use of the native library.
     static RocksDirectory() => RocksLibrary.PreloadInIsolation();
@@ -178,15 +179,21 @@ internal sealed class RocksDirectory : IDisposable
             GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
         );
 
+    private long BufferedBytes => GetNumericProperty("rocksdb.cur-size-all-mem-tables");
+
+    private bool IsCompacting => GetNumericProperty("rocksdb.num-running-compactions") > 0;
+
     /// <summary>Returns the part of the reserve that writes may still use.</summary>
     public ReserveBudget MeasureBudget() =>
-        Space.IsFull
-            ? Space.MeasureBudget(
-                GetSize().SizeBytes,
-                GetNumericProperty("rocksdb.cur-size-all-mem-tables"),
-                isCompacting: GetNumericProperty("rocksdb.num-running-compactions") > 0
-            )
-            : ReserveBudget.Unlimited;
+        Space.IsFull ? Space.MeasureBudget(GetSize().SizeBytes, BufferedBytes, IsCompacting) : ReserveBudget.Unlimited;
+
+    /// <summary>Adds the changes of the headroom that the next flush and the running compaction will cause.</summary>
+    public DiskSpaceStatus MeasurePendingChanges(DiskSpaceStatus space)
+    {
+        var capacityBytes = GetSize().SizeBytes + space.HeadroomBytes;
+        _settledCapacityBytes = Math.Max(capacityBytes, IsCompacting ? _settledCapacityBytes : 0);
+        return space with { CompactionOutputBytes = _settledCapacityBytes - capacityBytes, BufferedBytes = BufferedBytes };
+    }
 
     /// <summary>
     /// Returns an upper bound for the size of the next compaction of level 0, in bytes. RocksDB cannot split that compaction,

@@ -304,7 +304,7 @@ internal sealed class RocksRecordStore : IOpenStore
     /// This method also reclaims the disk space of obsolete values: it flushes buffered deletes, starts compactions, and discards
     /// the snapshots that would fill the disk.
     /// </remarks>
-    public DiskSpaceStatus Poll()
+    public DiskSpaceStatus Poll(long cacheMarginBytes = 0)
     {
         var space = EnsureUsable(_directory).Space;
         space.ExpectCompaction(_directory.GetLevel0CompactionBytes());
@@ -317,17 +317,21 @@ internal sealed class RocksRecordStore : IOpenStore
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushToReclaimSpace();
         var budget = _isExhausted && _directory.IsFlushPending ? ReserveBudget.ReadOnly : _directory.MeasureBudget();
-        // Even an exhausted store compacts, because nothing else returns the space of its deleted values.
-        if (!budget.IsReadOnly)
-        {
-            _directory.Blobs.Poll(isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
-            _directory.Compactor.Poll();
-        }
-        return new DiskSpaceStatus(IsFull || IsExhausted, IsExhausted, FreeBytes)
+        var status = new DiskSpaceStatus(IsFull || IsExhausted, IsExhausted, FreeBytes)
         {
             HeadroomBytes = space.HeadroomBytes,
             Budget = budget,
         };
+        if (cacheMarginBytes > 0)
+            status = _directory.MeasurePendingChanges(status);
+        // Even an exhausted store compacts, because nothing else returns the space of its deleted values.
+        if (!budget.IsReadOnly)
+        {
+            var headroomBytes = Math.Max(0, status.SettledHeadroomBytes - cacheMarginBytes);
+            _directory.Blobs.Poll(headroomBytes, isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
+            _directory.Compactor.Poll(headroomBytes, hasCaches: cacheMarginBytes > 0);
+        }
+        return status with { ReclaimableBytes = _directory.Compactor.ReclaimableBytes };
     }
 
     /// <inheritdoc/>

@@ -1,4 +1,4 @@
-# Unit tests for the backlog alerts. Run them with `promtool test rules`.
+# Unit tests for the alerts. Run them with `promtool test rules`.
 rule_files: [prometheus-alerts.yml]
 tests:
   - interval: 1m
@@ -27,11 +27,17 @@ tests:
       - { series: 'firecloud_member_voting{instance="filling", firecloud_member="a:1"}', values: 1x20 0x3 1x35 }
       - { series: 'firecloud_tombstones{instance="filling"}', values: 0+100x60 }
       - { series: 'firecloud_store_free_bytes{instance="filling"}', values: 10000-100x30 }
+      - { series: 'firecloud_store_free_bytes{instance="low"}', values: 99x60 }
+      - { series: 'firecloud_store_capacity_bytes{instance="low"}', values: 1000x60 }
+      - { series: 'firecloud_operation_duration_seconds_count{job="firecloud"}', values: 0+1000x60 }
+      - { series: 'firecloud_operation_duration_seconds_count{job="firecloud", error_type="DiskFull"}', values: 0+10x60 }
     promql_expr_test:
       - expr: max by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 1h
         exp_samples:
           - { labels: '{alertname="FirecloudAbsentMemberRetainsSpace", instance="filling"}', value: 1 }
+          - { labels: '{alertname="FirecloudDiskSpaceLow", instance="low"}', value: 1 }
+          - { labels: '{alertname="FirecloudRequestsRefused"}', value: 1 }
           - { labels: '{alertname="FirecloudReplicaBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudExpirationBehind", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FirecloudPurgingBehind", instance="stuck"}', value: 1 }

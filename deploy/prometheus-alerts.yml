@@ -80,25 +80,25 @@ groups:
           summary: "{{ $labels.instance }} has no direct link to {{ $labels.firecloud_member }}."
           description: "Traffic is relayed through other nodes, or there is no route if the value is -1. Check the network and firewalls."
       - alert: FirecloudCertificateExpiring
-        expr: (firecloud_tls_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        expr: (firecloud_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "security.tls.certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: "Replace the file with a renewed one. The node loads the new file without a restart."
       - alert: FirecloudClientCaExpiring
-        expr: (firecloud_tls_client_ca_expiry_seconds > 0) - time() < 14 * 86400
+        expr: (firecloud_tls_client_ca_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "security.tls.client-ca of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: "Replace the file with a renewed one. The node loads the new file without a restart."
       - alert: FirecloudClientCrlExpiring
-        expr: (firecloud_tls_client_crl_expiry_seconds > 0) - time() < 12 * 3600
+        expr: (firecloud_tls_client_crl_expiry_timestamp_seconds > 0) - time() < 12 * 3600
         labels: { severity: warning }
         annotations:
           summary: "security.tls.client-crl of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: "Replace the file with a renewed one. The node loads the new file without a restart."
       - alert: FirecloudBackupTooOld
-        expr: time() - max by (job) (firecloud_backup_last_success_seconds) > 26 * 3600
+        expr: time() - max by (job) (firecloud_backup_last_success_timestamp_seconds) > 26 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "The disk or in-memory store of {{ $labels.instance }} is full, so the node cannot store new values."
           description: "Delete keys or add capacity. Run 'firecloud doctor' for the usage and the remedy."
+      - alert: FirecloudDiskSpaceLow
+        expr: firecloud_store_free_bytes / firecloud_store_capacity_bytes < 0.1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its capacity left."
+          description: "Delete keys or add capacity. Run 'firecloud usage' to see what takes the space."
       - alert: FirecloudDiskNearlyFull
         expr: predict_linear(firecloud_store_free_bytes[6h], 86400) < 0 and firecloud_store_free_bytes >= 0
         for: 1h
@@ -211,6 +218,16 @@ groups:
         annotations:
           summary: "The nodes have different users."
           description: "Run 'firecloud doctor', and copy the same user entries to every node."
+      - alert: FirecloudRequestsRefused
+        expr: >
+          sum by (job, error_type) (
+            rate(firecloud_operation_duration_seconds_count{error_type=~"DiskFull|Busy|TimedOut|NoQuorum|Unavailable"}[1m]))
+          / on (job) group_left sum by (job) (rate(firecloud_operation_duration_seconds_count[1m])) > 0.001
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests are refused with {{ $labels.error_type }}."
+          description: "Run 'firecloud doctor' for the cause, and 'firecloud top' for the sources of the load."
       - alert: FirecloudHighRequestLatency
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(firecloud_operation_duration_seconds_bucket[5m]))) > 0.25

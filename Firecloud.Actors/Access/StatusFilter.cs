@@ -9,7 +9,7 @@ internal enum StatusView
     /// <summary>The view for users who are restricted to key prefixes. It omits key, data, client and request totals.</summary>
     Health,
 
-    /// <summary>The view for non-admin users without key prefixes. It omits clients, paths and failure details.</summary>
+    /// <summary>The view for non-admin users without key prefixes. It omits clients, keys, paths and failure details.</summary>
     Totals,
 
     /// <summary>The view of administrators.</summary>
@@ -44,6 +44,7 @@ internal static class StatusFilter
         {
             Counters = status.Counters.Where(counter => IsHealthCounter(counter.Key)).ToDictionary(),
             Operations = [],
+            Load = null,
             RefusedCommands = [],
             Streams = [.. status.Streams.Select(stream => stream with { RecordsPerSecond = 0 })],
             Store = status.Store is { } store ? RemoveSize(store) : null,
@@ -54,6 +55,7 @@ internal static class StatusFilter
         store with
         {
             SizeBytes = 0,
+            CapacityBytes = 0,
             PendingCompactionBytes = 0,
             FreeBytes = store.Kind == "memory" ? -1 : store.FreeBytes,
         };
@@ -64,6 +66,7 @@ internal static class StatusFilter
         status with
         {
             Clients = [],
+            Load = status.Load is { } load ? load with { Keys = [], SlowRequests = [] } : null,
             NotVotingReason = AdminDetails.Remove(status.NotVotingReason),
             Store = status.Store is { DataDirectory: not null } store
                 ? store with

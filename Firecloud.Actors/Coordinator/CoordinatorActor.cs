@@ -326,6 +326,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnFlush()
     {
         _isFlushScheduled = false;
+        var areCachesFull = _node.Counters.Store is { FullForCaches: true };
+        _coordinator.Proposer.Context.Reserve.FullCaches = areCachesFull ? _node.Settings.Storage.Caches : CacheKeys.None;
         var output = _coordinator.Flush();
         foreach (var (members, request) in output.ToReplicas)
             SendToReplicas(members, request, output.DeltaRecipients);
@@ -453,6 +455,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         ReleaseStartupRequests();
         _coordinator.Proposer.Context.Pages.OnTick(_node.Counters.IsPageCollectorBehind, now);
         _telemetry.OnTick(_coordinator.Gateway, _coordinator.Proposer, now);
+        _node.Load.OnTick();
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
         var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests;
@@ -526,9 +529,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
+        var clientLoad = new ClientLoadMeter(_node);
         _coordinator.Gateway.RequestCompleted = _telemetry.OnRequestCompleted;
+        _coordinator.Gateway.RequestCompleted += clientLoad.OnRequestCompleted;
+        _coordinator.RemoteRequestEnded = clientLoad.OnRequestEnded;
         if (_authorizer.WriteAudit is { } audit)
-            _coordinator.RemoteRequestEnded = audit.OnRequestEnded;
+            _coordinator.RemoteRequestEnded += audit.OnRequestEnded;
         _coordinator.OnTick(NowMs);
         _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
         _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };

@@ -66,7 +66,7 @@ internal sealed class OperationMeter(NodeCounters counters)
         statistics.ResultCounts[(int)request.Result]++;
         counters.ClientRequests++;
         _hasNewSamples = true;
-        NodeTelemetry.RecordOperation(statistics.Kind, request);
+        NodeTelemetry.RecordOperation(request);
     }
 
     private sealed class OperationStatistics(string kind)

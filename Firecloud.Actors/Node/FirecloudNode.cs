@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Control;
+using Firecloud.Actors.Load;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Services;
@@ -171,6 +172,9 @@ public sealed class FirecloudNode : IExtension, IStore
 
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;
+
+    /// <inheritdoc cref="LoadMonitor"/>
+    internal LoadMonitor Load => _context.Load;
 
     /// <summary>
     /// Starts a node in an actor system that was created with the configuration from <see cref="SystemConfig"/>.

@@ -117,6 +117,8 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new PageCollectorActor(_node, replica, coordinator)),
             ActorNames.PageCollector
         );
+        if (!_node.Settings.Storage.Caches.IsEmpty)
+            Context.ActorOf(Props.Create(() => new EvictorActor(_node, replica, coordinator)), ActorNames.Evictor);
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"

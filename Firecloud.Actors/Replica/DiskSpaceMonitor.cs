@@ -1,6 +1,7 @@
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 
@@ -23,6 +24,8 @@ internal sealed class DiskSpaceMonitor(
     private readonly IReadOnlyList<string> _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
     private long _lastCheckMs;
     private int _checkCount;
+    private long _capacityBytes;
+    private long _cacheMarginBytes;
     private long _backgroundErrors;
     private long _nextErrorLogMs = long.MinValue;
     private (long SizeBytes, long PendingCompactionBytes) _size;
@@ -36,7 +39,10 @@ internal sealed class DiskSpaceMonitor(
     /// <summary>Checks whether an in-memory store is full, because it can fill up between two periodic checks.</summary>
     public void OnFlush()
     {
-        if (store is MemoryRecordStore && store.Poll().IsFull != replica.DiskSpace.IsFull)
+        if (store is not MemoryRecordStore)
+            return;
+        var space = store.Poll();
+        if (space.IsFull != replica.DiskSpace.IsFull || IsFullForCaches(space) != IsFullForCaches(replica.DiskSpace))
             Check();
     }
 
@@ -44,23 +50,30 @@ internal sealed class DiskSpaceMonitor(
     {
         _lastCheckMs = _node.Time.MonotonicMs();
         var storage = _node.Settings.Storage;
-        var diskSpace = store.Poll();
+        var diskSpace = store.Poll(_cacheMarginBytes);
         var previous = replica.DiskSpace;
         replica.DiskSpace = diskSpace;
         if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
         {
             _size = store.GetSize();
+            _capacityBytes = storage.IsOnDisk
+                ? _size.SizeBytes + diskSpace.HeadroomBytes + diskSpace.CompactionOutputBytes
+                : storage.MemoryLimitBytes;
+            _cacheMarginBytes = storage.GetCacheMarginBytes(_capacityBytes);
             CheckBackgroundErrors();
         }
         var status = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
             storage.IsOnDisk ? storage.DataDirectory : null,
-            diskSpace.FreeBytes,
+            diskSpace.HeadroomBytes,
             diskSpace.IsFull,
             _movedAsideDirectories
         )
         {
             Exhausted = diskSpace.IsExhausted,
+            // A member that catches up receives the new entries before the space of the evicted ones is free.
+            FullForCaches = IsFullForCaches(diskSpace) && replica.Stream is null,
+            CapacityBytes = _capacityBytes,
             SizeBytes = _size.SizeBytes,
             PendingCompactionBytes = _size.PendingCompactionBytes,
             BackgroundErrors = _backgroundErrors,
@@ -68,6 +81,10 @@ internal sealed class DiskSpaceMonitor(
         };
         _node.Counters.Store = status;
         _node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
+        _node.Counters.CacheSpace = new CacheSpace(
+            _capacityBytes - _cacheMarginBytes,
+            diskSpace.SettledHeadroomBytes + diskSpace.ReclaimableBytes - _cacheMarginBytes
+        );
         if (diskSpace.IsFull != previous.IsFull || diskSpace.Budget != previous.Budget)
             onChanged(new DiskSpaceChanged(diskSpace.IsFull, diskSpace.Budget));
         if (diskSpace.IsFull != previous.IsFull)
@@ -80,6 +97,10 @@ internal sealed class DiskSpaceMonitor(
                 status.DescribeRemedy()
             );
     }
+
+    // A compaction may borrow most of the margin.
+    private bool IsFullForCaches(DiskSpaceStatus space) =>
+        space.HeadroomBytes + Math.Min(space.CompactionOutputBytes, _cacheMarginBytes * 3 / 4) < _cacheMarginBytes;
 
     private void LogFullChanged(StoreStatus status)
     {

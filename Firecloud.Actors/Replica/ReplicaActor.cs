@@ -17,7 +17,7 @@
 //   anti-entropy, recovery          other replicas                     requests and responses; see Replica.TryHandle
 //   Ingest                          MasterActor of another cell        IngestAck
 //   SnapshotRequest                 a backup                           SnapshotResponse
-//   StoreQuery                      PageCollectorActor                 the result, through a callback
+//   StoreQuery                      PageCollectorActor, EvictorActor   the result, through a callback
 //   MembershipViewChanged           MembershipActor                    PromisedBallots to the coordinator, once it can vote
 //   StaleStoreDetected              MembershipActor                    StoreOpened to NodeActor, after a restart
 //   ConfigurationUpdate             MasterActor, NodeActor             ConfigurationInstalled or LocalMemberRemoved to NodeActor

@@ -2,6 +2,7 @@ using System.Reflection;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
+using Firecloud.Actors.Load;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
@@ -82,6 +83,8 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
 
     public NodeCounters Counters { get; } = new();
 
+    public required LoadMonitor Load { get; init; }
+
     public LargeValueSizes LargeValues { get; } = new();
 
     public Contention Contention { get; } = new();
@@ -146,7 +149,11 @@ internal sealed class NodeContext
             settings,
             record ?? new ConfigurationRecord(settings.Configuration),
             boot,
-            new SharedNodeState(log, time, settings.Health.MaxClockSkewMs) { DeclaredClusterId = settings.DeclaredClusterId }
+            new SharedNodeState(log, time, settings.Health.MaxClockSkewMs)
+            {
+                DeclaredClusterId = settings.DeclaredClusterId,
+                Load = new LoadMonitor(settings.SlowLogThreshold, time),
+            }
         ) { }
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
@@ -200,6 +207,9 @@ internal sealed class NodeContext
     }
 
     public NodeCounters Counters => _shared.Counters;
+
+    /// <inheritdoc cref="LoadMonitor"/>
+    public LoadMonitor Load => _shared.Load;
 
     /// <summary>
     /// Gets the sizes of the large values in the local store, which are used to estimate request costs for throttling.

@@ -3,6 +3,11 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Actors.Runtime;
 
+/// <summary>The space of a store without the margin that caches must leave to other keys.</summary>
+/// <param name="CapacityBytes">The used and the free space.</param>
+/// <param name="FreeBytes">The free space, including the garbage that the store will reclaim. It can be negative.</param>
+internal sealed record CacheSpace(long CapacityBytes, long FreeBytes);
+
 /// <summary>
 /// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
 /// outdated values.
@@ -146,6 +151,18 @@ internal sealed class NodeCounters
 
     /// <summary>Gets the number of bytes that can still be stored before the local store is full.</summary>
     public long HeadroomBytes { get; internal set; } = long.MaxValue;
+
+    /// <inheritdoc cref="Runtime.CacheSpace"/>
+    public CacheSpace CacheSpace { get; internal set; } = new(0, 0);
+
+    /// <summary>Gets the number of cache entries that this node has evicted.</summary>
+    public long EvictedKeys { get; internal set; }
+
+    /// <summary>Gets the number of connected Redis clients, which is updated about once per second.</summary>
+    public long RedisClients { get; internal set; }
+
+    /// <summary>Gets the number of Redis connections that were rejected, which is updated about once per second.</summary>
+    public long RejectedConnections { get; internal set; }
 
     /// <summary>Gets the bytes that the stores of the node's cell still offer to commits that do not shrink the data.</summary>
     public long GrowthBudgetBytes { get; internal set; } = long.MaxValue;

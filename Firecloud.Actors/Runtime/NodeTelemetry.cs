@@ -46,17 +46,46 @@ public static class NodeTelemetry
 
     internal static void RecordSync(TimeSpan duration) => Syncs.Record(duration.TotalSeconds);
 
-    internal static void RecordOperation(string kind, CompletedRequest request)
+    internal static void RecordOperation(CompletedRequest request)
     {
         if (!Durations.Enabled)
             return;
-        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.outcome", GetOutcomeTag(request.Result) } };
+        var tags = new TagList
+        {
+            { "db.operation.name", GetOperationTag(request.Kind) },
+            { "firecloud.outcome", GetOutcomeTag(request.Result) },
+        };
         if (request.Result == ResultKind.Refused)
-            tags.Add("error.type", request.Reason.ToString());
+            tags.Add("error.type", GetErrorTag(request.Reason));
         Durations.Record(request.LatencyMicros / 1e6, tags);
     }
 
-    private static string GetOutcomeTag(ResultKind result) =>
+    // The values of the labels are stable, so they must not follow the names of internal enumerations.
+    internal static string GetOperationTag(OperationKind kind) =>
+        kind switch
+        {
+            OperationKind.Get => "Get",
+            OperationKind.Put => "Put",
+            OperationKind.Delete => "Delete",
+            OperationKind.CompareAndSet or OperationKind.CompareVersionAndSet => "CompareAndSet",
+            OperationKind.Increment => "Increment",
+            _ => "Update",
+        };
+
+    // Returns the name of the RefusalReason that a .NET client reports.
+    internal static string GetErrorTag(RefusalCode reason) =>
+        reason switch
+        {
+            RefusalCode.NoQuorum => "NoQuorum",
+            RefusalCode.Busy => "Busy",
+            RefusalCode.TimedOut => "TimedOut",
+            RefusalCode.DiskFull => "DiskFull",
+            RefusalCode.BadRequest => "InvalidRequest",
+            RefusalCode.PermissionDenied => "PermissionDenied",
+            _ => "Unavailable",
+        };
+
+    internal static string GetOutcomeTag(ResultKind result) =>
         result switch
         {
             ResultKind.Done => "done",

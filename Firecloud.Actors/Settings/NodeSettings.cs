@@ -41,6 +41,7 @@ internal sealed class NodeSettings
             MaxCommitBytes = reader.ReadBytes("limits.transaction", 64 << 10, 48 << 20),
         };
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
+        SlowLogThreshold = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("slow-log-threshold", 0, 600_000));
         Gateway = ReadGatewayLimits(reader);
         var hasMemoryLimit = reader.ReadLongBytes("advanced.coordinator.memory", 0, 1L << 40) > 0;
         var cacheScale = hasMemoryLimit ? 1 : AvailableMemory.CacheScale;
@@ -104,6 +105,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the settings of the control plane.</summary>
     public ControlSettings Control { get; }
+
+    /// <summary>Gets the duration from which a request enters the slow log.</summary>
+    public TimeSpan SlowLogThreshold { get; }
 
     /// <summary>Gets the storage settings.</summary>
     public StorageSettings Storage { get; }

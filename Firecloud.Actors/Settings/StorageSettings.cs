@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.Transport.Runtime;
@@ -52,6 +53,7 @@ internal sealed class StorageSettings
                 $"{MemoryLimitBytes / MiB} MiB",
                 $"must be less than the heap limit of {AvailableMemory.Bytes / MiB} MiB. Use 0, or give the process more memory."
             );
+        Caches = ReadCaches(reader);
         var writeBufferBytes = reader.ReadLongBytes("advanced.storage.write-buffer", MiB, 1 << 30);
         var reserveBytes = reader.ReadLongBytes("advanced.storage.reserve", 0, TiB);
         if (reserveBytes != 0 && reserveBytes < 3 * writeBufferBytes)
@@ -89,6 +91,9 @@ internal sealed class StorageSettings
     /// <summary>Gets the size in bytes at which an in-memory store is full.</summary>
     public long MemoryLimitBytes { get; }
 
+    /// <summary>Gets the keys that may be evicted.</summary>
+    public CacheKeys Caches { get; }
+
     /// <summary>
     /// Gets the absolute path of the node's data directory. If the configured path is a symbolic link, this is the link's target.
     /// </summary>
@@ -96,6 +101,16 @@ internal sealed class StorageSettings
 
     /// <summary>Gets the options of the store, which apply if it is on disk.</summary>
     public RocksStoreOptions StoreOptions { get; }
+
+    /// <summary>
+    /// Returns the part of a store's capacity that caches must leave to other keys, in bytes. It also takes the writes that are
+    /// in flight when the caches reach their limit, and on a disk their flush and a compaction.
+    /// </summary>
+    public long GetCacheMarginBytes(long capacityBytes)
+    {
+        var inFlightBytes = IsOnDisk ? 3 * StoreOptions.WriteBufferBytes : 8 * MiB;
+        return Caches.IsEmpty ? 0 : Math.Max(capacityBytes / 25, Math.Min(inFlightBytes, capacityBytes / 3));
+    }
 
     /// <summary>
     /// Returns the directories that hold corrupt stores of this node. The node moves a corrupt store aside instead of deleting
@@ -116,6 +131,26 @@ internal sealed class StorageSettings
             ? link.ResolveLinkTarget(returnFinalTarget: true)
             : null;
         return target is null ? directory : Path.TrimEndingDirectorySeparator(target.FullName);
+    }
+
+    private static CacheKeys ReadCaches(ConfigReader reader)
+    {
+        List<byte[]> prefixes = [];
+        List<int> databases = [];
+        foreach (var entry in reader.ReadStrings("storage.caches"))
+        {
+            if (entry.Length > 1 && entry.IndexOf('*', StringComparison.Ordinal) == entry.Length - 1)
+                prefixes.Add(Encoding.UTF8.GetBytes(entry[..^1]));
+            else if (int.TryParse(entry, CultureInfo.InvariantCulture, out var database) && DatabaseKeys.Exists(database))
+                databases.Add(database);
+            else
+                throw reader.InvalidSetting(
+                    "storage.caches",
+                    $"\"{entry}\"",
+                    $"must be a prefix followed by one asterisk, such as \"cache:*\", or a database from 0 to {DatabaseKeys.Count - 1}."
+                );
+        }
+        return new CacheKeys([.. prefixes], [.. databases]);
     }
 
     private static long ReadRate(ConfigReader reader, string key) =>

@@ -2,9 +2,33 @@ using Firecloud.Client.Calls;
 
 namespace Firecloud.Client.Keys;
 
-/// <summary>Finds one key in each cell (replica group), so that a health check can probe every cell with a read.</summary>
+/// <summary>Helps a health check to probe every cell (replica group).</summary>
 internal static class CellProbes
 {
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromMilliseconds(500);
+
+    /// <summary>Returns the reason why a cell refuses writes for lack of space, or null if no member reports one.</summary>
+    public static async Task<string?> FindWriteRefusalAsync(StoreOperations store)
+    {
+        // Only a shard owner knows that it refuses the writes of caches, so every member is queried.
+        var nodes = store.Nodes;
+        var members = nodes.Contacts.Union(nodes.Map?.Cells.SelectMany(cell => nodes.GetContacts(cell.Id)) ?? []);
+        var reasons = await Task.WhenAll(members.Select(GetReasonAsync)).ConfigureAwait(false);
+        return Array.Find(reasons, reason => reason is not null);
+
+        async Task<string?> GetReasonAsync(string node)
+        {
+            try
+            {
+                return (await nodes.StatusAsync(node, StatusTimeout).ConfigureAwait(false)).DescribeRefusedWrites();
+            }
+            catch (FirecloudException)
+            {
+                return null;
+            }
+        }
+    }
+
     /// <summary>
     /// Returns one key for each cell that serves shards, according to the client's cluster map. The result is empty until a node
     /// has responded.

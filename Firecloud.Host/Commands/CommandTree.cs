@@ -41,6 +41,8 @@ internal static class CommandTree
                 [
                     StatusCommand.Create(nodes, json, ClientCommands.TimeoutOption),
                     DoctorCommand.Create(nodes, json),
+                    TopCommand.Create(),
+                    UsageCommand.Create(json),
                     LoadCommand.Create(),
                 ]
             ),

@@ -282,9 +282,15 @@ internal static class ClusterChecks
                 "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
+        if (status.Store is { Full: false, FullForCaches: true } && status.DescribeRefusedWrites() is { } refusal)
+            yield return new Finding(
+                node.Node,
+                refusal,
+                "Give cache entries an expiration, or add capacity. 'firecloud usage' shows what takes the space."
+            );
         if (
             status.Store is { Full: false, FreeBytes: >= 0 } store
-            && store.FreeBytes < (store.MemoryLimitBytes / 10 ?? LowDiskBytes)
+            && store.FreeBytes < (store.MemoryLimitBytes / 10 ?? Math.Max(store.CapacityBytes / 10, LowDiskBytes))
         )
             yield return new Finding(
                 node.Node,

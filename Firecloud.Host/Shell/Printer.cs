@@ -158,6 +158,16 @@ internal static partial class Printer
             ? PrintFailure("unknown", e.Message, json, ExitCodes.Unknown)
             : PrintFailure("refused", e.Message, json, ExitCodes.Refused);
 
+    /// <summary>Prints escaped texts in aligned columns, followed by an empty line.</summary>
+    public static void PrintTable(string[] titles, IEnumerable<string[]> rows)
+    {
+        string[][] lines = [titles, .. rows];
+        int[] widths = [.. titles.Select((_, column) => lines.Max(line => line[column].Length))];
+        foreach (var line in lines)
+            Console.WriteLine(string.Join("  ", line.Zip(widths, (text, width) => text.PadRight(width))).TrimEnd());
+        Console.WriteLine();
+    }
+
     /// <summary>Prints one line of scan or watch output as escaped fields or as JSON. Null arguments are omitted.</summary>
     public static void PrintRow(bool json, string? eventName, byte[]? key, Entry? entry)
     {

@@ -139,7 +139,9 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
         {
             var lines = (await http.GetStringAsync("/metrics", timeout.Token)).Split('\n');
             if (
-                Array.Find(lines, l => l.StartsWith("firecloud_backup_last_success_seconds{", StringComparison.Ordinal)) is
+                Array.Find(lines, l =>
+                    l.StartsWith("firecloud_backup_last_success_timestamp_seconds{", StringComparison.Ordinal)
+                ) is
                 { } line
             )
                 return long.Parse(line.Split(' ')[1], CultureInfo.InvariantCulture);

@@ -127,6 +127,34 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForTextAsync(page, "#top[data-severity='warn'] #summary", "No quorum remains if zone “east” fails.");
     }
 
+    [ConditionalFact(Needs.Chromium)]
+    public async Task Web_UI_shows_a_hot_key_and_a_slow_script()
+    {
+        const string Settings = "firecloud { http.listen = \"127.0.0.1:0\", resp.listen = \"127.0.0.1:0\" }";
+        await using var cluster = await InProcessCluster.StartAsync([1], $"{Settings}\nfirecloud.slow-log-threshold = 1 ms");
+        var server = await cluster.StartWebServerAsync(0);
+        await cluster.StartRespServerAsync(0);
+        await using var redis = await cluster.ConnectAsync();
+        using var playwright = await Playwright.CreateAsync();
+        await using var browser = await playwright.Chromium.LaunchAsync(
+            new() { ExecutablePath = Command.Find("chromium"), Args = ["--no-sandbox"] }
+        );
+        var page = await browser.NewPageAsync();
+        await page.GotoAsync($"http://{server.Address}");
+
+        await redis.ExecuteAsync("EVAL", "for i = 1, 5000000 do end", "1", "report");
+        await Polling.UntilAsync(async () =>
+        {
+            await redis.ExecuteAsync("GET", "<b>hot</b>");
+            return (await page.InnerTextAsync("#load-keys")).Contains("<b>hot</b>", StringComparison.Ordinal);
+        });
+
+        await WaitForTextAsync(page, "#load-users", "default");
+        await WaitForTextAsync(page, "#slow-requests", "report");
+        await CaptureDesktopAndPhoneAsync(page, "load");
+        await CaptureAndCheckAccessibilityAsync(page, "load");
+    }
+
     private static Task WaitForTextAsync(IPage page, string selector, string text) =>
         page.Locator(selector).Filter(new() { HasText = text }).First.WaitForAsync();
 

@@ -144,16 +144,17 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         var rows = MetricMetadata()
             .Matches(text)
             .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
-            .Select(m => $"| `{m.Groups[1].Value}` | {m.Groups[2].Value} | {m.Groups[3].Value} |")
+            .Select(m => MetricList.FormatRow(m.Groups[1].Value, m.Groups[2].Value, m.Groups[3].Value, text))
             .Order(StringComparer.Ordinal);
         var page = $"""
             # Metric list
 
             This page is generated from a node's `/metrics` endpoint by `{nameof(WebServerTests)}`. Do not edit it.
             [Metrics](metrics.md) describes how to collect and interpret the metrics.
+            The metrics that the shipped alerts and dashboard use are [stable](compatibility.md), except those of cells.
 
-            | Metric | Type | Description |
-            | --- | --- | --- |
+            | Metric | Type | Stable | Labels | Description |
+            | --- | --- | --- | --- | --- |
             {string.Join('\n', rows.Distinct())}
 
             """;
@@ -215,7 +216,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             var text = (await GetAsync("/metrics")).Text;
             if (
                 text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal)
-                && text.Contains("\nfirecloud_backup_last_success_seconds{", StringComparison.Ordinal)
+                && text.Contains("\nfirecloud_backup_last_success_timestamp_seconds{", StringComparison.Ordinal)
                 && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal)
             )
                 return text;

@@ -87,7 +87,7 @@ internal sealed record ClientStatus(string Name, string Address, long HeldBytes)
 /// <summary>The status of a node's record store.</summary>
 /// <param name="Kind">The storage kind, either "disk" or "memory".</param>
 /// <param name="DataDirectory">The data directory, or null for an in-memory store.</param>
-/// <param name="FreeBytes">The free space on the disk or below the memory limit, in bytes, or -1 if it is unknown.</param>
+/// <param name="FreeBytes">The space that is left until new values are refused, in bytes, or -1 if it is unknown.</param>
 /// <param name="Full">True if the store is too full to accept new values.</param>
 /// <param name="MovedAsideDirectories">
 /// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
@@ -102,6 +102,12 @@ internal sealed record StoreStatus(
 {
     /// <summary>Gets a value indicating whether the reserve of a full disk is used up too.</summary>
     public bool Exhausted { get; init; }
+
+    /// <summary>Gets a value indicating whether the remaining space is kept for keys that belong to no cache.</summary>
+    public bool FullForCaches { get; init; }
+
+    /// <summary>Gets the size of the data at which new values are refused, in bytes.</summary>
+    public long CapacityBytes { get; init; }
 
     /// <summary>Gets the size of the store's table and blob files, or of its records in memory, in bytes.</summary>
     public long SizeBytes { get; init; }
@@ -123,9 +129,9 @@ internal sealed record StoreStatus(
     public string DescribeLocation() =>
         MemoryLimitBytes is null ? $"The disk that contains {DataDirectory}" : "The in-memory store";
 
-    /// <summary>Returns the free disk space, or the used memory and its limit.</summary>
+    /// <summary>Returns the remaining disk space, or the used memory and its limit.</summary>
     public string DescribeUsage() =>
-        MemoryLimitBytes is not { } limit ? $"{FreeBytes >> 20} MiB free"
+        MemoryLimitBytes is not { } limit ? $"{FreeBytes >> 20} MiB left for new values"
         : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
         : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
 
@@ -264,6 +270,9 @@ internal sealed record NodeStatus
     /// <summary>Gets the statistics for each kind of request. Kinds without any requests are omitted.</summary>
     public IReadOnlyList<OperationStatus> Operations { get; init; } = [];
 
+    /// <summary>Gets the sources of the node's load, or null if the user may not see them.</summary>
+    public LoadStatus? Load { get; init; }
+
     /// <summary>Gets the Redis commands that the node has refused because they are unsupported or disabled.</summary>
     public IReadOnlyList<RefusedCommandStatus> RefusedCommands
     {
@@ -298,6 +307,19 @@ internal sealed record NodeStatus
         var healthy = Members.Where(member => member is { Reachable: true, Voting: true, Slow: false }).ToList();
         var largestPeer = healthy.Where(member => member.Node != Node).Max(member => (int?)member.Votes) ?? 0;
         return healthy.Sum(member => member.Votes) - VotesNeeded - largestPeer;
+    }
+
+    /// <summary>Returns the reason why the node's cell refuses writes for lack of space, or null if it does not.</summary>
+    public string? DescribeRefusedWrites()
+    {
+        if (
+            Serving
+            && Members.Where(member => member is { Reachable: true, Voting: true, Full: false }).Sum(m => m.Votes) < VotesNeeded
+        )
+            return "Writes are refused, because too many stores are full.";
+        return Store is { FullForCaches: true } && Counters.GetValueOrDefault("shardsOwned") > 0
+            ? "The writes of caches are refused, because eviction has not freed enough space."
+            : null;
     }
 
     /// <summary>Returns a human-readable progress message for each entry in <see cref="Streams"/>.</summary>

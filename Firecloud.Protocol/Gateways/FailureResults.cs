@@ -107,9 +107,13 @@ internal static class FailureResults
     {
         var requiredVotes = route.Configuration.Votes.Quorum;
         var unreachable = route.Configuration.Votes.AllMembers - route.Reachable;
+        var cause =
+            votes >= requiredVotes
+                ? "The caches (firecloud.storage.caches) have used up their space. Only entries that expire are evicted. Retry later. "
+                : $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
+                    + DescribeFullStorage(pending.Operation);
         var message =
-            $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
-            + DescribeFullStorage(pending.Operation)
+            cause
             + string.Concat(unreachable.Select(i => DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
             + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };

@@ -18,6 +18,18 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
     /// <summary>Gets the number of bytes that can still be stored before the store is full.</summary>
     public long HeadroomBytes { get; init; }
 
+    /// <summary>Gets the size of a running compaction's output, whose input is about to be deleted, in bytes.</summary>
+    public long CompactionOutputBytes { get; init; }
+
+    /// <summary>Gets the size of the writes that await a flush, in bytes.</summary>
+    public long BufferedBytes { get; init; }
+
+    /// <summary>Gets the estimated size of the replaced and deleted records that the next compaction frees, in bytes.</summary>
+    public long ReclaimableBytes { get; init; }
+
+    /// <summary>Gets the headroom that remains when the running compaction and the next flush have ended, in bytes.</summary>
+    public long SettledHeadroomBytes => HeadroomBytes + CompactionOutputBytes - BufferedBytes;
+
     /// <summary>Gets the part of the reserve that writes may still use.</summary>
     public ReserveBudget Budget { get; init; } = ReserveBudget.Unlimited;
 

@@ -23,4 +23,6 @@ internal static class ActorNames
 
     /// <summary>The name of the actor that deletes unreachable B-tree pages.</summary>
     public const string PageCollector = "page-collector";
+
+    public const string Evictor = "evictor";
 }

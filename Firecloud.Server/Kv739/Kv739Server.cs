@@ -15,6 +15,7 @@ using System.Text;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
+using Firecloud.Actors.Load;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
@@ -98,6 +99,7 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private async Task ProcessRequestAsync(Kv739Request request, IDatagramReply reply)
     {
+        var start = Stopwatch.GetTimestamp();
         try
         {
             var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
@@ -112,6 +114,15 @@ internal sealed class Kv739Server : IAsyncDisposable
                 : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), reply.From);
             if (isAllowed ? request.IsPut && _audit.Includes(isAdmin: false) : _audit.Kind != AuditKind.Off)
                 Audit(request, reply.From, result);
+            var command = request.IsPut ? "kv739.put" : "kv739.get";
+            var served = new ServedRequest(
+                _node.Settings.Access.Anonymous.Name,
+                command,
+                request.Key,
+                reply.From,
+                Stopwatch.GetElapsedTime(start)
+            );
+            _node.Load.Record(served with { IsFailure = result.Kind != ResultKind.Done });
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
                 && Kv739Request.CanEncodeValue(result.Value);

@@ -324,7 +324,7 @@ internal sealed class KeyEndpoints
 
     // Decodes the key from the raw request path. The normalized path in Request.Path cannot be used, because normalization can
     // alter the key.
-    private static byte[]? GetKey(HttpContext context)
+    public static byte[]? GetKey(HttpContext context)
     {
         if (GetRawPath(context) is not { } path)
             return null;

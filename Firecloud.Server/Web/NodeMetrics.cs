@@ -2,6 +2,7 @@
 // collection time. docs/reference/metric-list.md is generated from these definitions.
 using System.Diagnostics.Metrics;
 using Akka.Actor;
+using Firecloud.Actors.Load;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
@@ -73,9 +74,14 @@ internal sealed class NodeMetrics : IDisposable
         );
         AddCounter("firecloud.pages.written", "{page}", "The number of pages written to this node's shards.", "pagesWritten");
         AddCounter("firecloud.pages.deleted", "{page}", "The number of pages deleted from this node's shards.", "pagesDeleted");
-        AddGauge("firecloud.store.free", "By", "The free space on the disk or below the memory limit, in bytes.", s =>
+        AddGauge("firecloud.store.free", "By", "The space that is left until new values are refused, in bytes.", s =>
             s.Store?.FreeBytes ?? -1
         );
+        AddGauge("firecloud.store.capacity", "By", "The size of the data at which new values are refused, in bytes.", s =>
+            s.Store?.CapacityBytes ?? 0
+        );
+        AddCounter("firecloud.evictions", "{key}", "The number of cache entries that this node has evicted.", "evictedKeys");
+        AddClientMetrics();
         AddGauge("firecloud.store.full", "{node}", "1 if the store is too full to accept new values, otherwise 0.", s =>
             s.Store is { Full: true } ? 1 : 0
         );
@@ -86,11 +92,11 @@ internal sealed class NodeMetrics : IDisposable
             "The number of bytes awaiting compaction. A large backlog stalls writes.",
             s => s.Store?.PendingCompactionBytes ?? 0
         );
-        AddGauge(
+        _meter.CreateObservableCounter(
             "firecloud.store.background_errors",
+            () => Measure<long>(status => [new(status.Store?.BackgroundErrors ?? 0)]),
             "{error}",
-            "The number of flushes and compactions that have failed since the store was opened.",
-            s => s.Store?.BackgroundErrors ?? 0
+            "The number of flushes and compactions that have failed since the store was opened."
         );
         AddGauge(
             "firecloud.recovering",
@@ -174,13 +180,13 @@ internal sealed class NodeMetrics : IDisposable
             "ballotRejections"
         );
         AddCounter(
-            "firecloud.requests.accepted",
+            "firecloud.requests.completed",
             "{request}",
             "The number of completed client requests, with any outcome. Each request is counted on one node, whichever protocol it used.",
             "clientRequests"
         );
         AddCounter(
-            "firecloud.requests.forwarded",
+            "firecloud.batches.forwarded",
             "{batch}",
             "The number of request batches forwarded to shard owners on other nodes.",
             "requestsForwarded"
@@ -269,25 +275,25 @@ internal sealed class NodeMetrics : IDisposable
         AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
         AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
         AddGauge(
-            "firecloud.tls.certificate.expiry",
+            "firecloud.tls.certificate.expiry_timestamp",
             "s",
             "The Unix time at which the server certificate or one of its intermediate certificates expires, or 0 if none is configured.",
             s => (s.Tls?.CertificateExpiryMs ?? 0) / 1000
         );
         AddGauge(
-            "firecloud.tls.client_ca.expiry",
+            "firecloud.tls.client_ca.expiry_timestamp",
             "s",
             "The Unix time at which the first authority for client certificates expires, or 0 if none is configured.",
             s => (s.Tls?.ClientCaExpiryMs ?? 0) / 1000
         );
         AddGauge(
-            "firecloud.tls.client_crl.expiry",
+            "firecloud.tls.client_crl.expiry_timestamp",
             "s",
             "The Unix time at which the first revocation list expires, or 0 if none is configured.",
             s => (s.Tls?.ClientCrlExpiryMs ?? 0) / 1000
         );
         _meter.CreateObservableGauge(
-            "firecloud.backup.last_success",
+            "firecloud.backup.last_success_timestamp",
             () => Measure<long>(_ => Volatile.Read(ref _lastBackupUnixMs) is >= 0 and var ms ? [new(ms / 1000)] : []),
             "s",
             "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
@@ -318,6 +324,50 @@ internal sealed class NodeMetrics : IDisposable
             _status = status;
             _statusTimeMs = _time.MonotonicMs();
         }
+    }
+
+    private void AddClientMetrics()
+    {
+        _meter.CreateObservableGauge(
+            "firecloud.build.info",
+            () => new Measurement<long>(1, new KeyValuePair<string, object?>("firecloud.version", NodeContext.ProgramVersion)),
+            "{node}",
+            "Always 1. The label firecloud_version is the version that this node runs."
+        );
+        AddGauge("firecloud.resp.clients", "{client}", "The number of connected Redis clients.", s => s.Counters["redisClients"]);
+        AddGauge("firecloud.dotnet.clients", "{client}", "The number of connected .NET clients that use a client secret.", s =>
+            s.Counters["clients"]
+        );
+        AddCounter(
+            "firecloud.resp.rejected_connections",
+            "{connection}",
+            "The number of Redis connections that were rejected.",
+            "rejectedConnections"
+        );
+        AddLoadCounters("user", totals => totals.User);
+        AddLoadCounters("command", totals => totals.Command);
+    }
+
+    private void AddLoadCounters(string label, Func<CommandTotals, string> getName)
+    {
+        Add("calls", "{request}", $"The number of requests that this node has served, by {label}.", totals => totals.Calls);
+        Add("time", "s", $"The total duration of the requests of each {label}, in seconds.", totals =>
+            totals.Duration.TotalSeconds
+        );
+
+        void Add(string name, string unit, string description, Func<CommandTotals, double> getValue) =>
+            _meter.CreateObservableCounter(
+                $"firecloud.{label}.{name}",
+                () =>
+                    _node
+                        .Load.Totals.GroupBy(getName)
+                        .Select(group => new Measurement<double>(
+                            group.Sum(getValue),
+                            new KeyValuePair<string, object?>($"firecloud.{label}", group.Key)
+                        )),
+                unit,
+                description
+            );
     }
 
     private void AddHealthMetrics()

@@ -14,7 +14,7 @@ namespace Firecloud.Server.Web;
 /// <param name="node">The local node.</param>
 internal sealed class RangeEndpoints(FirecloudNode node)
 {
-    private const string Path = "/api/v1/keys";
+    public const string Path = "/api/v1/keys";
     private const int DefaultKeysPerPage = 100;
     private const int MaxKeysPerPage = 1000;
 

@@ -59,6 +59,7 @@ internal sealed class WebServer : IAsyncDisposable
                     ? next(context)
                     : RequestAccount.RunAsync(context, next, Connections, budget)
         );
+        _app.Use(next => context => HttpLoadMeter.RunAsync(context, next, node.Load));
         _app.Use(next => context => Preconditions.RefuseUnsupportedAsync(context, next));
         _app.UseRouting();
         HealthEndpoints.Map(_app, node, system.Time());

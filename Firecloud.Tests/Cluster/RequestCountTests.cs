@@ -82,7 +82,7 @@ public sealed class RequestCountTests
 
         await expected.AssertStatusAsync();
         var metrics = await http.GetStringAsync(new Uri("/metrics", UriKind.Relative));
-        var accepted = Regex.Match(metrics, @"\nfirecloud_requests_accepted_total\{[^}]*\} (\d+)").Groups[1].Value;
+        var accepted = Regex.Match(metrics, @"\nfirecloud_requests_completed_total\{[^}]*\} (\d+)").Groups[1].Value;
         Assert.Equal(cluster.Node(0).Counters.ClientRequests, long.Parse(accepted, CultureInfo.InvariantCulture));
     }
 

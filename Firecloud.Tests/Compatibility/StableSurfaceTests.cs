@@ -38,7 +38,8 @@ public sealed class StableSurfaceTests
     {
         List<string> names =
         [
-            .. Find(Read("docs/reference/metric-list.md"), @"^\| `(\w+)` \| (\w+)", "metric $1 $2"),
+            .. Find(Read("docs/reference/metric-list.md"), @"^\| `(\w+)` \| (\w+) \| yes \| ([^|]*) \|", "$1|$2|$3")
+                .SelectMany(GetMetricNames),
             .. Find(Read("docs/reference/redis-commands.md"), @"^### (\S+)$", "redis $1"),
             .. Find(Read("docs/operations/runbook.md"), @"(?<=^\| [^|]*)F\d{3}\b", "event $0"),
         ];
@@ -51,6 +52,20 @@ public sealed class StableSurfaceTests
             names.AddRange([command, .. Find(section, @"`(--[\w-]+)", $"{command} $1")]);
         }
         return names;
+    }
+
+    // Returns the names of a metric, of its labels and of their fixed values.
+    private static IEnumerable<string> GetMetricNames(string row)
+    {
+        var columns = row.Split('|');
+        yield return $"metric {columns[0]} {columns[1]}";
+        foreach (var label in columns[2].Split("; ", StringSplitOptions.RemoveEmptyEntries))
+        {
+            var parts = label.Replace("`", "", StringComparison.Ordinal).Split([": ", ", "], StringSplitOptions.None);
+            yield return $"metric {columns[0]} label {parts[0]}";
+            foreach (var value in parts[1..])
+                yield return $"metric {columns[0]} label {parts[0]} {value}";
+        }
     }
 
     private static string Read(string file) => File.ReadAllText(Path.Combine(Command.Root, file)).ReplaceLineEndings("\n");

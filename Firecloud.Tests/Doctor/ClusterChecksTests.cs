@@ -67,7 +67,7 @@ public sealed class ClusterChecksTests
             { "The in-memory store is full (100 of 100 MiB used)", WithMemoryStore(100) },
             { "The in-memory store is nearly full (91 of 100 MiB used)", WithMemoryStore(91) },
             {
-                "The disk that contains /data is nearly full (1 MiB free)",
+                "The disk that contains /data is nearly full (1 MiB left for new values)",
                 Healthy with
                 {
                     Store = new StoreStatus("disk", "/data", 1 << 20, false, []),

@@ -61,7 +61,7 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
         Assert.Empty(await FindTlsProblemsAsync());
         using var http = _pki.CreateHttpClient(_client);
         Assert.Matches(
-            $"firecloud_tls_certificate_expiry_seconds.* {new DateTimeOffset(renewed.NotAfter).ToUnixTimeSeconds()}",
+            $"firecloud_tls_certificate_expiry_timestamp_seconds.* {new DateTimeOffset(renewed.NotAfter).ToUnixTimeSeconds()}",
             await http.GetStringAsync($"https://{web.Address}/metrics")
         );
         Assert.Equal("+PONG", await established.ExecuteAsync("PING"));

@@ -6,8 +6,8 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace Firecloud.Extensions;
 
 /// <summary>
-/// A health check that performs a quorum read in every cell (replica group). It also reports stalled watches, both in the client
-/// and in Firecloud configuration sources.
+/// A health check that performs a quorum read in every cell (replica group). It also reports refused writes and stalled
+/// watches, both in the client and in Firecloud configuration sources.
 /// </summary>
 internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {
@@ -24,13 +24,13 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
         {
             return await ReadAsync(ProbeKey, cancellationToken).ConfigureAwait(false) is { } error
                 ? new HealthCheckResult(context.Registration.FailureStatus, error)
-                : CheckWatches();
+                : await CheckWritesAsync().ConfigureAwait(false) ?? CheckWatches();
         }
         var errors = await Task.WhenAll(keys.Values.Select(key => ReadAsync(key, cancellationToken))).ConfigureAwait(false);
         var failed = keys.Keys.Zip(errors).Where(cell => cell.Second is not null).ToArray();
         // Report Degraded if only some cells fail, because the application can still use the keys of the other cells.
         return failed.Length == 0
-            ? CheckWatches()
+            ? await CheckWritesAsync().ConfigureAwait(false) ?? CheckWatches()
             : new HealthCheckResult(
                 failed.Length == keys.Count ? context.Registration.FailureStatus : HealthStatus.Degraded,
                 $"{failed.Length} of {keys.Count} cells are unavailable. Cell {failed[0].First}: {failed[0].Second}"
@@ -47,6 +47,11 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
             Refused<Entry?> refused => refused.Message,
             var unknown => ((Unknown<Entry?>)unknown).Message,
         };
+
+    private async Task<HealthCheckResult?> CheckWritesAsync() =>
+        client is FirecloudClient own && await CellProbes.FindWriteRefusalAsync(own.Operations).ConfigureAwait(false) is { } reason
+            ? HealthCheckResult.Degraded(reason)
+            : null;
 
     private HealthCheckResult CheckWatches()
     {

@@ -11,9 +11,9 @@ namespace Firecloud.Host.Commands.Cluster;
 /// <summary>Defines the <c>status</c> command, which prints the state of each node and its view of the other members.</summary>
 internal static class StatusCommand
 {
-    private static readonly Option<bool> Watch = new("--watch")
+    public static readonly Option<bool> Watch = new("--watch")
     {
-        Description = "Refresh the status every second until interrupted with Ctrl+C.",
+        Description = "Refresh the output until interrupted with Ctrl+C.",
     };
 
     public static Command Create(Option<string[]> nodes, Option<bool> json, Option<Duration> timeout)

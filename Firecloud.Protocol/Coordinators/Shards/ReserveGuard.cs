@@ -25,6 +25,9 @@ internal sealed class ReserveGuard(ProposerContext context)
     /// <summary>Gets or sets the budget that each member last reported.</summary>
     public IReadOnlyList<ReserveBudget> Budgets { get; set; } = ReserveBudget.AllUnlimited;
 
+    /// <summary>Gets or sets the caches that have used up their space, which may not store more values.</summary>
+    public CacheKeys FullCaches { get; set; } = CacheKeys.None;
+
     /// <summary>Gets a value indicating whether writes need the reserve.</summary>
     public bool IsActive => !context.Reachability.DiskFullMembers.IsEmpty && !context.Reachability.HasDiskSpace;
 
@@ -38,7 +41,7 @@ internal sealed class ReserveGuard(ProposerContext context)
     /// Returns true if a request is refused without reading its key. A retry never is, because an earlier attempt may have been
     /// applied and the client needs that result.
     /// </summary>
-    public bool Excludes(Request request) => IsActive && request.Attempt == 1 && AddsData(request);
+    public bool Excludes(Request request) => (IsActive || WritesFullCache(request)) && request.Attempt == 1 && AddsData(request);
 
     /// <summary>Charges the write of a request to the budget.</summary>
     /// <param name="pending">The request.</param>
@@ -89,6 +92,15 @@ internal sealed class ReserveGuard(ProposerContext context)
         if (!storesValue)
             return Charge(bytes, ReserveTier.Bookkeeping);
         return Charge(bytes, growthBytes < 0 ? ReserveTier.Removal : ReserveTier.Growth, growthBytes);
+    }
+
+    private bool WritesFullCache(Request request)
+    {
+        if (FullCaches.IsEmpty)
+            return false;
+        return request.DecodeCommit() is { } commit
+            ? commit.Writes.Any(write => write.Value is not null && FullCaches.Contains(write.Key.Span))
+            : FullCaches.Contains(PageKeys.GetCollectionKey(request.Key.Span));
     }
 
     // A renewal and a repeated invalidation count as removals, so that a flood of new names cannot end the locks that are held.

@@ -61,6 +61,7 @@ internal sealed class RespConnection : IClientContext
         _reader = new CommandReader(_input, server, Account);
         _writer = new RespWriter(context.Transport.Output);
         _output = new ClientOutput(this, context, _input, _reader, _writer, _eviction.Token);
+        Meter = new CommandMeter(server.Node.Load);
         _responses = new ResponseQueue(this, _writer, _output);
         Batch = new RespBatch(this, context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool);
         Notifications = new ClientNotifications(
@@ -77,6 +78,8 @@ internal sealed class RespConnection : IClientContext
     public RespSession Session { get; }
 
     public RespBatch Batch { get; }
+
+    public CommandMeter Meter { get; }
 
     /// <summary>Gets the client's subscriptions and queued push messages.</summary>
     public ClientNotifications Notifications { get; }
@@ -142,6 +145,7 @@ internal sealed class RespConnection : IClientContext
         {
             Session.IsBlocked = false;
             Server.Counters.AddBlockedClients(-1);
+            Meter.Restart();
             _input.Wake();
         }
         await LeaveEventLoop();
@@ -352,6 +356,7 @@ internal sealed class RespConnection : IClientContext
 
     private async Task ExecuteAsync()
     {
+        Meter.Restart();
         var redirects = Session.Redirects;
         redirects?.BeginBatch(Server.Topology!, Session.LastActivityMs);
         if (Session.User is not null)

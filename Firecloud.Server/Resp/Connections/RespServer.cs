@@ -418,6 +418,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     private void OnTimer()
     {
         Counters.Sample(Time.MonotonicMs() - StartedMs);
+        Node.Counters.RedisClients = ClientCount;
+        Node.Counters.RejectedConnections = Counters.Rejected;
         CloseTimedOutConnections();
         if (Node.LastingOutage is null)
             return;

@@ -109,5 +109,6 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         if (writer.FirstError is { } error && (call.IsRejected || error.StartsWith("ERR", StringComparison.Ordinal)))
             call.Account.ChargeRejectedInput(call.GetSize() is >= Reservation.MinBytes and var bytes ? bytes : 0);
         CommandAudit.Log(call, writer.FirstError);
+        connection.Meter.Record(call, isFailure: writer.FirstError is not null);
     }
 }

@@ -15,6 +15,8 @@ internal interface IClientContext : IPushClient
     /// <summary>Gets the commands that have not run yet. Handlers use <see cref="CommandCall.Submit"/> instead.</summary>
     RespBatch Batch { get; }
 
+    CommandMeter Meter { get; }
+
     /// <summary>True if the client has closed the connection or its sending side.</summary>
     bool HasInputEnded { get; }
 

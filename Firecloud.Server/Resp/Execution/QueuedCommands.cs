@@ -7,7 +7,7 @@ internal sealed class QueuedCommands(IClientContext client)
 
     // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
     // flag, so the command is not audited until EXEC runs it.
-    private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
+    public static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];
     private int _keyArguments;

@@ -98,6 +98,7 @@ internal sealed class RespPipeline : Pipeline
     public async ValueTask EvaluateAsync(StoreCommand command, Workspace workspace)
     {
         var writtenBefore = workspace.WrittenBytes;
+        var startedAt = Stopwatch.GetTimestamp();
         try
         {
             if (workspace != _workspace)
@@ -131,6 +132,7 @@ internal sealed class RespPipeline : Pipeline
             command.IsDeferred = true;
             Fail(e is OperationCanceledException ? null : e);
         }
+        Client.Meter.AddRunTime(command.Call, Stopwatch.GetElapsedTime(startedAt));
     }
 
     /// <summary>

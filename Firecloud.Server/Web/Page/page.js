@@ -171,6 +171,7 @@ function buildNotes(routes) {
     if (s?.change) addNote("warn", `Membership change in progress: ${s.change}`);
     for (const n of nodes) {
         if (n.status?.store?.full) addNote("bad", `The disk of ${n.address} is full, so the node cannot store new values.`);
+        else if (n.status?.store?.fullForCaches) addNote("warn", `${n.address} has no space left for caches.`);
         if (n.status?.store?.movedAsideDirectories?.length)
             addNote("warn", `${n.address} moved corrupt data aside to ${n.status.store.movedAsideDirectories.join(", ")}`);
     }
@@ -337,7 +338,7 @@ function showNodes() {
                     detailRow(name, c[counter].toLocaleString("en"), c[counter] > threshold)),
                 detailRow("Throttled writes", c.throttledWrites ? c.throttledWrites.toLocaleString("en") : null),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),
-                detailRow(s?.store?.kind === "memory" ? "Memory free" : "Disk free", s?.store && (s.store.freeBytes < 0 ? "unknown"
+                detailRow("Space left", s?.store && (s.store.freeBytes < 0 ? "unknown"
                     : formatBytes(s.store.freeBytes) + (s.store.full ? ", full" : "")), s?.store?.full),
                 detailRow("Uptime", s?.uptimeMs ? formatDuration(s.uptimeMs) : null)));
     }));
@@ -379,6 +380,23 @@ function showOperations() {
     update($("operations").tBodies[0], rows.length ? rows : h("tr", null, h("td", { colspan: 7 }, "No requests yet.")));
 }
 
+function showLoad() {
+    const loads = nodes.map(n => n.status?.load).filter(Boolean);
+    const showRows = (id, rows) => update($(id).tBodies[0], rows.length
+        ? rows.map(([name, ...cells]) => h("tr", null, h("th", { scope: "row" }, name), cells.map(cell => h("td", null, cell))))
+        : h("tr", null, h("td", { colspan: $(id).tHead.rows[0].cells.length }, "None.")));
+    const sum = (entries, field) => entries.reduce((total, e) => total + e[field], 0);
+    for (const list of ["users", "commands", "keys"])
+        showRows(`load-${list}`, [...Map.groupBy(loads.flatMap(load => load[list]), e => e.name)]
+            .map(([name, same]) => ({ name, rate: sum(same, "perSecond"), ms: sum(same, "msPerSecond") }))
+            .sort((a, b) => b.rate - a.rate).slice(0, 15)
+            .map(e => [e.name, formatNumber(e.rate, e.rate < 10 ? 1 : 0), formatMicros(1000 * e.ms / e.rate)]));
+    showRows("slow-requests", loads.flatMap(load => load.slowRequests)
+        .sort((a, b) => b.durationMicros + b.runMicros - a.durationMicros - a.runMicros).slice(0, 10)
+        .map(r => [formatTime(r.atMs), formatMicros(r.durationMicros), formatMicros(r.runMicros), r.user,
+            `${r.client} ${r.clientName}`, `${r.command} ${r.script ?? ""}`, r.key ?? ""]));
+}
+
 function showEvents(events) {
     update($("events"), events.length ? events.map(e => h("li", { class: e.isWarning ? "bad" : "good" },
         icon(e.isWarning ? "warn" : "good"),
@@ -403,7 +421,7 @@ function showCluster(cluster) {
     showSummary(summarize(routes));
     update($("here"), localNode?.address ?? "");
     update($("notes"), buildNotes(routes));
-    for (const part of [showCells, showLinks, showDiagram, showNodes, showOperations]) part(routes);
+    for (const part of [showCells, showLinks, showDiagram, showNodes, showOperations, showLoad]) part(routes);
     showEvents(cluster.events ?? []);
     update($("addresses"), nodes.map(n => h("option", { value: n.address })));
 }

@@ -45,7 +45,7 @@ internal static class ClientCommand
             AdminSubcommands = ["KILL", "LIST"],
             Summary = "Inspects and configures the current connection, and lists or closes client connections.",
             Differences =
-                "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect, because Firecloud never evicts. "
+                "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect. "
                 + "TRACKING requires RESP3 and does not support REDIRECT. A client's own write command invalidates its keys before the response, even if the command changes nothing. "
                 + "NOLOOP suppresses only writes that replace or delete the whole value, such as a plain SET or DEL. PAUSE, UNPAUSE and UNBLOCK are not supported.",
             Run = call =>

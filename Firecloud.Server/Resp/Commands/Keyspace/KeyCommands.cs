@@ -80,7 +80,7 @@ internal static class KeyCommands
             Since = "3.2.1",
             Keys = KeyPositions.All,
             Summary =
-                "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
+                "Returns how many of the given keys exist, like EXISTS. It has no other effect, because eviction ignores the time of access.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
             Plan = CountExisting,

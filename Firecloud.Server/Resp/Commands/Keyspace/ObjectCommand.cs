@@ -18,7 +18,7 @@ internal static class ObjectCommand
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
             Summary =
-                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
+                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because the time of access is not stored. Returns null if the key does not exist.",
             Differences =
                 "Firecloud stores every value as plain bytes and derives the encoding from the current value and the default thresholds. Redis keeps reporting `raw` after APPEND or SETRANGE.",
             Plan = Inspect,

@@ -3,12 +3,12 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands.Node;
 
-/// <summary>Implements the commands that monitors poll. They respond as Redis does when the feature is disabled.</summary>
+/// <summary>Implements the commands that monitors poll. Without the feature, they respond as Redis does.</summary>
 internal static class DiagnosticCommands
 {
     public static readonly CommandSpec[] All =
     [
-        Create("SLOWLOG", "2.2.12", ["GET", "LEN"], "Returns no entries, because Firecloud has no slow log."),
+        SlowLogCommand.Spec,
         Create("LATENCY", "2.8.13", ["LATEST", "HISTOGRAM"], "Returns no entries. The metrics of the node report latencies."),
         Create("MODULE", "4.0.0", ["LIST"], "Returns no entries, because Firecloud has no modules."),
     ];
@@ -28,7 +28,6 @@ internal static class DiagnosticCommands
         call.Text(1).ToUpperInvariant() switch
         {
             "HELP" => Subcommands.HandleUnmatched(call),
-            "LEN" => writer => writer.Integer(0),
             "HISTOGRAM" => writer => writer.Map(0),
             _ => writer => writer.Array(0),
         };

@@ -26,6 +26,7 @@ internal static class RespInfo
         "stats",
         "replication",
         "cpu",
+        "commandstats",
         "cluster",
         "keyspace",
         "firecloud",
@@ -58,7 +59,10 @@ internal static class RespInfo
     private static IEnumerable<string> GetRequestedSections(CommandCall call)
     {
         var names = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
-        return names.Count == 0 || names.Overlaps(["all", "default", "everything"]) ? Sections : Sections.Where(names.Contains);
+        if (names.Overlaps(["all", "everything"]))
+            return Sections;
+        var hasDefaults = names.Count == 0 || names.Contains("default");
+        return Sections.Where(section => names.Contains(section) || (hasDefaults && section != "commandstats"));
     }
 
     private static void AppendSection(StringBuilder text, CommandCall call, string section, IEnumerable<(string, object)> fields)
@@ -83,6 +87,7 @@ internal static class RespInfo
             or "total_net_output_bytes"
             or "rejected_connections"
             or "blocked_clients"
+            or "evicted_keys"
             or "evicted_clients"
             or "pubsub_channels"
             or "script_calls"
@@ -118,7 +123,7 @@ internal static class RespInfo
                 ("total_net_input_bytes", server.Counters.Input),
                 ("total_net_output_bytes", server.Counters.Output),
                 ("rejected_connections", server.Counters.Rejected),
-                ("evicted_keys", 0),
+                ("evicted_keys", server.Node.Counters.EvictedKeys),
                 ("evicted_clients", server.Counters.Evicted),
                 ("pubsub_channels", server.Channels.Channels.Count),
                 ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
@@ -129,6 +134,7 @@ internal static class RespInfo
             "cluster" => [("cluster_enabled", call.Session.IsCluster ? 1 : 0)],
             "replication" => GetReplicationFields(call.Topology),
             "cpu" => GetCpuFields(),
+            "commandstats" => [.. GetCommandFields(server, call.Session.User!)],
             _ => null,
         };
 
@@ -227,6 +233,25 @@ internal static class RespInfo
             return [("role", "master"), ("connected_slaves", 0)];
         var primary = topology.LocalCell.Primary;
         return [("role", "slave"), ("master_host", primary.Host), ("master_port", primary.Port), ("master_link_status", "up")];
+    }
+
+    // A user with key prefixes sees only its own commands.
+    private static IEnumerable<(string, object)> GetCommandFields(ServerContext server, Principal user)
+    {
+        var visible = server.Node.Load.Totals.Where(totals => user.Prefixes.Count == 0 || totals.User == user.Name);
+        foreach (var command in visible.GroupBy(totals => totals.Command).OrderBy(command => command.Key, StringComparer.Ordinal))
+        {
+            var calls = command.Sum(totals => totals.Calls);
+            var micros = command.Sum(totals => totals.Duration.TotalMicroseconds);
+            var failures = command.Sum(totals => totals.Failures);
+            yield return (
+                $"cmdstat_{command.Key}",
+                string.Create(
+                    CultureInfo.InvariantCulture,
+                    $"calls={calls},usec={micros:0},usec_per_call={micros / Math.Max(1, calls):0.00},rejected_calls=0,failed_calls={failures}"
+                )
+            );
+        }
     }
 
     private static (string, object)[] GetCpuFields()

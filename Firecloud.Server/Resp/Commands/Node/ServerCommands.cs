@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Firecloud.Actors.Load;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;
@@ -180,8 +181,8 @@ internal static class ServerCommands
             ("replica-read-only", "no"),
             ("save", ""),
             ("slave-read-only", "no"),
-            ("slowlog-log-slower-than", "-1"),
-            ("slowlog-max-len", "0"),
+            ("slowlog-log-slower-than", FormatNumber((long)server.Node.Settings.SlowLogThreshold.TotalMicroseconds)),
+            ("slowlog-max-len", FormatNumber(SlowLog.MaxEntriesPerUser)),
             ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
             ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
             .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),

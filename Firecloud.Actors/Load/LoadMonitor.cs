@@ -1,0 +1,86 @@
+using System.Collections.Concurrent;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Load;
+
+/// <summary>The requests of one user with one command since the node started.</summary>
+internal readonly record struct CommandTotals(string User, string Command, long Calls, long Failures, TimeSpan Duration);
+
+/// <summary>Records which users, commands and keys cause a node's load. Any thread may record and read.</summary>
+/// <param name="slowThreshold">The duration from which a request enters the slow log.</param>
+/// <param name="time">The clock of the node.</param>
+internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
+{
+    private const int IntervalMs = 5000;
+    private const int MaxSlowRequestAgeMs = 300_000;
+
+    private readonly ConcurrentDictionary<(string User, string Command), Counters> _counters = [];
+    private volatile KeySample _keys = new();
+    private volatile LoadStatus _status = LoadStatus.Empty;
+    private long _intervalStartMs = time.MonotonicMs();
+
+    public SlowLog SlowLog { get; } = new(time);
+
+    /// <summary>Gets the load of the last complete interval.</summary>
+    public LoadStatus Status => _status;
+
+    public IEnumerable<CommandTotals> Totals => _counters.Select(each => each.Value.ToTotals(each.Key));
+
+    public void Record(in ServedRequest request)
+    {
+        var counters = _counters.GetOrAdd((request.User, request.Command), static _ => new Counters());
+        Interlocked.Increment(ref counters.Calls);
+        Interlocked.Add(ref counters.Ticks, request.Duration.Ticks);
+        if (request.IsFailure)
+            Interlocked.Increment(ref counters.Failures);
+        if (request.Key is not null)
+            _keys.Add(request);
+        if (request.Duration >= slowThreshold)
+            SlowLog.Add(request);
+    }
+
+    /// <summary>Updates <see cref="Status"/> if the interval has ended. Only one thread may call this method.</summary>
+    public void OnTick()
+    {
+        var nowMs = time.MonotonicMs();
+        if (nowMs - _intervalStartMs < IntervalMs)
+            return;
+        var interval = TimeSpan.FromMilliseconds(nowMs - _intervalStartMs);
+        _intervalStartMs = nowMs;
+        var keys = _keys;
+        _keys = new KeySample();
+        var increases = _counters.Select(each => (each.Key, Load: each.Value.TakeIncrease(interval))).ToList();
+        var oldestMs = time.UnixMs() - MaxSlowRequestAgeMs;
+        _status = new LoadStatus(
+            LoadStatus.SelectBusiest(increases.Select(each => each.Load with { Name = each.Key.User })),
+            LoadStatus.SelectBusiest(increases.Select(each => each.Load with { Name = each.Key.Command })),
+            LoadStatus.SelectBusiest(keys.GetEntries(interval)),
+            LoadStatus.SelectSlowest(SlowLog.GetEntries(user: null).Where(entry => entry.AtMs >= oldestMs))
+        );
+    }
+
+    private sealed class Counters
+    {
+        public long Calls;
+        public long Failures;
+        public long Ticks;
+
+        private CommandTotals _reported;
+
+        public CommandTotals ToTotals((string User, string Command) key) =>
+            new(key.User, key.Command, Calls, Failures, new(Ticks));
+
+        public LoadEntry TakeIncrease(TimeSpan interval)
+        {
+            var previous = _reported;
+            _reported = ToTotals(default);
+            var durationMs = (_reported.Duration - previous.Duration).TotalMilliseconds;
+            return new LoadEntry(
+                "",
+                (_reported.Calls - previous.Calls) / interval.TotalSeconds,
+                durationMs / interval.TotalSeconds
+            );
+        }
+    }
+}

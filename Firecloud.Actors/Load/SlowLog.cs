@@ -1,0 +1,64 @@
+using Akka.Actor;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Transport.Logs;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Load;
+
+/// <summary>Keeps the latest slow requests of each user, so that one cannot displace another's. This class is thread-safe.</summary>
+/// <param name="time">The clock of the node.</param>
+internal sealed class SlowLog(TimeProvider time)
+{
+    public const int MaxEntriesPerUser = 128;
+
+    private const int MaxClientNameLength = 64;
+
+    private readonly Lock _lock = new();
+    private readonly Dictionary<string, Queue<SlowRequest>> _byUser = [];
+    private long _nextId;
+
+    public void Add(in ServedRequest request)
+    {
+        var clientName = request.ClientName ?? "";
+        var entry = new SlowRequest(
+            Interlocked.Increment(ref _nextId) - 1,
+            time.UnixMs(),
+            (long)request.Duration.TotalMicroseconds,
+            (long)request.RunTime.TotalMicroseconds,
+            request.User,
+            Escaping.Line(request.Client is Address address ? $"{address.Host}:{address.Port}" : $"{request.Client}"),
+            Escaping.Line(clientName[..Math.Min(clientName.Length, MaxClientNameLength)]),
+            request.Command,
+            request.Script,
+            request.FormatKey()
+        );
+        lock (_lock)
+        {
+            if (!_byUser.TryGetValue(entry.User, out var entries))
+                _byUser[entry.User] = entries = [];
+            if (entries.Count == MaxEntriesPerUser)
+                entries.Dequeue();
+            entries.Enqueue(entry);
+        }
+    }
+
+    /// <summary>Returns the entries of a user, or those of all users if the name is null, newest first.</summary>
+    public SlowRequest[] GetEntries(string? user)
+    {
+        lock (_lock)
+            return [.. GetQueues(user).SelectMany(entries => entries).OrderByDescending(entry => entry.Id)];
+    }
+
+    /// <summary>Removes the entries of a user, or those of all users if the name is null.</summary>
+    public void Clear(string? user)
+    {
+        lock (_lock)
+        {
+            foreach (var entries in GetQueues(user))
+                entries.Clear();
+        }
+    }
+
+    private IEnumerable<Queue<SlowRequest>> GetQueues(string? user) =>
+        _byUser.Where(each => user is null || each.Key == user).Select(each => each.Value);
+}

@@ -1,0 +1,57 @@
+using System.Diagnostics;
+using Firecloud.Actors.Load;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Reports the commands of a connection to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so that wait
+/// counts only for the first of them. Each command is also charged its own <see cref="CommandCall.RunTime"/>.
+/// </summary>
+/// <param name="load">The monitor of the node.</param>
+internal sealed class CommandMeter(LoadMonitor load)
+{
+    private long _startTimestamp;
+    private TimeSpan _runTime; // The total run time of the commands since the start.
+
+    /// <summary>Starts the measurement of the next command, and discards the time in which the connection has waited.</summary>
+    public void Restart()
+    {
+        _startTimestamp = Stopwatch.GetTimestamp();
+        _runTime = TimeSpan.Zero;
+    }
+
+    public void AddRunTime(CommandCall call, TimeSpan time)
+    {
+        call.RunTime += time;
+        _runTime += time;
+    }
+
+    /// <summary>Records a command whose response has been written.</summary>
+    public void Record(CommandCall call, bool isFailure)
+    {
+        if (call.Session.User is not { } user || ReferenceEquals(call.Spec, QueuedCommands.Queued))
+            return;
+        var now = Stopwatch.GetTimestamp();
+        var waitTime = Stopwatch.GetElapsedTime(_startTimestamp, now) - _runTime;
+        _startTimestamp = now;
+        _runTime = TimeSpan.Zero;
+        var duration = call.RunTime + (waitTime > TimeSpan.Zero ? waitTime : TimeSpan.Zero);
+        load.Record(
+            new ServedRequest(user.Name, call.Spec.LowerName, GetFirstKey(call), call.Session.RemoteEndPoint, duration)
+            {
+                Database = call.Database,
+                IsFailure = isFailure,
+                RunTime = call.RunTime,
+                Script = (call.Command as ScriptInvocation)?.Script.Hash,
+                ClientName = call.Session.Name,
+            }
+        );
+    }
+
+    private static byte[]? GetFirstKey(CommandCall call)
+    {
+        if (call.IsRejected)
+            return null;
+        return call.Spec.Keys.GetFirstKey(call.Arguments) ?? (call.Command?.Keys is [var first, ..] ? first.Key.Bytes : null);
+    }
+}
