@@ -5,6 +5,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Server.Access;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Switchovers;
 using Firecloud.Server.Web;
 using Firecloud.Transport.Timing;
 
@@ -79,14 +80,14 @@ public sealed class FirecloudServers : IAsyncDisposable
     private async Task HandOverAndStopAsync()
     {
         if (Resp is not null && !_stopping.IsValueCreated)
-            await Resp.Switchover.MoveClientsAsync();
+            await Resp.Switchover.StopAsync(StopRequest.MoveClients);
         await _stopping.Value;
     }
 
     private async Task StopAsync()
     {
         if (Resp is not null)
-            await Resp.Switchover.CloseConnectionsAsync();
+            await Resp.Switchover.StopAsync(StopRequest.Close);
         while (_running.TryPop(out var server))
             await server.DisposeAsync();
     }

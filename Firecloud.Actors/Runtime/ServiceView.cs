@@ -35,9 +35,6 @@ internal sealed class ServiceView
     /// <summary>Gets a value indicating whether this node is the best candidate for the role of the primary.</summary>
     public bool IsPreferred { get; private init; }
 
-    /// <summary>Gets a value indicating whether another member is the best candidate for the role of the primary.</summary>
-    public bool IsOtherPreferred => Outage is null && !IsPreferred;
-
     /// <summary>
     /// Gets the Redis address for new connections, or null if there is none. It is the address of the primary if that member
     /// responds, and otherwise the address of the best candidate.

@@ -5,6 +5,7 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server;
+using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -260,6 +261,41 @@ public sealed class ClientFailoverTests
                 Assert.Equal($":{++counters[index]}", await response);
             }
         }
+    }
+
+    [Fact]
+    public async Task Announcement_reaches_a_bounded_number_of_the_patterns_of_one_client()
+    {
+        await using var cluster = await Cluster.StartAsync(votes: [1]);
+        await using var client = await cluster.ConnectToSentinelAsync(0);
+        string[] patterns = [$"*[r{new string('0', 500)}]", .. Enumerable.Range(0, 100).Select(i => $"*[r{i}]")];
+        await client.SendAsync(RespClient.EncodeCommand(["PSUBSCRIBE", .. patterns]));
+        foreach (var _ in patterns)
+            await client.ReadAsync();
+        var connection = cluster.Servers[0].Resp!.Connections.Single(each => each.Notifications.PatternCount > 0);
+
+        connection.Notifications.Announce(SentinelCommands.CreateSwitchMessages("name", "a:1", "b:2")[0]);
+
+        foreach (var pattern in patterns[1..9])
+            Assert.StartsWith($"[\"pmessage\", \"{pattern}\"", await client.ReadAsync(), StringComparison.Ordinal);
+        Assert.StartsWith("[\"pong\"", await client.ExecuteAsync("PING"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Switchover_does_not_pause_for_a_client_that_has_not_logged_in()
+    {
+        await using var nodes = await InProcessCluster.StartAsync(
+            [1],
+            $"{Listeners}\nfirecloud.security.users = [\"app - write\"]"
+        );
+        var server = await nodes.StartRespServerAsync(0);
+        await using var client = await RespTestClient.ConnectAsync(server.Address.Port);
+        await client.SendAsync("PING\r\nAUTH nobody "u8.ToArray());
+        await UntilAsync(() => server.Connections.Any(connection => connection.IsBusy));
+
+        var input = server.Switchover.Observe(nodes.Node(0).Service, RedisListeners.None);
+
+        Assert.Equal((false, false, false), (input.HasClients, input.HasBusyClients, input.HasRunningCommands));
     }
 
     [Fact]

@@ -58,16 +58,19 @@ internal static class SentinelCommands
     /// <inheritdoc cref="CommandTable.Find"/>
     public static CommandSpec? Find(byte[] name) => Array.Find(All, spec => CommandCall.Is(name, spec.Name));
 
+    /// <summary>Gets the channels of <see cref="CreateSwitchMessages"/>.</summary>
+    public static byte[][] Channels { get; } = ["+switch-master"u8.ToArray(), "+slave"u8.ToArray()];
+
     /// <summary>Creates the messages that announce a new primary. The addresses have the form host:port.</summary>
     /// <remarks>Redis sends the same two messages, and node-redis reacts only to the second.</remarks>
     public static ChannelMessage[] CreateSwitchMessages(string serviceName, string previous, string next) =>
         [
-            CreateMessage("+switch-master"u8, [serviceName, .. Split(previous), .. Split(next)]),
-            CreateMessage("+slave"u8, ["slave", previous, .. Split(previous), "@", serviceName, .. Split(next)]),
+            CreateMessage(Channels[0], [serviceName, .. Split(previous), .. Split(next)]),
+            CreateMessage(Channels[1], ["slave", previous, .. Split(previous), "@", serviceName, .. Split(next)]),
         ];
 
-    private static ChannelMessage CreateMessage(ReadOnlySpan<byte> channel, string[] words) =>
-        new(channel.ToArray(), Encoding.UTF8.GetBytes(string.Join(' ', words)));
+    private static ChannelMessage CreateMessage(byte[] channel, string[] words) =>
+        new(channel, Encoding.UTF8.GetBytes(string.Join(' ', words)));
 
     private static ResponseWriter Info(CommandCall call)
     {

@@ -371,7 +371,7 @@ internal sealed class RespConnection : IClientContext
             await CommandAudit.WaitForLogAsync(call);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
-            Session.Role.OnCommand(call);
+            Session.StackExchange.OnCommand(call);
             var cost = call.GetStepCost();
             await LeaveEventLoop(cost);
             string? redirect = null;

@@ -79,7 +79,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         Switchover = new Switchover(this);
         _tls = tls;
-        _sentinelChannels = new ChannelHub(Work, node.Counters);
+        _sentinelChannels = new ChannelHub(Work, node.Counters) { AnnouncedChannels = SentinelCommands.Channels };
         _web = RespHost.Create(addresses, settings, limits, usesTls: tls is not null, (listen, index) =>
             ConfigurePipeline(listen, tls, GetListeners(settings)[index].Mode)
         );

@@ -9,10 +9,6 @@ namespace Firecloud.Server.Resp.Connections;
 /// <param name="server">The local server, which must have a Sentinel listener.</param>
 internal sealed class SwitchAnnouncer(RespServer server)
 {
-    // StackExchange.Redis ignores a request while it waits for a node that is down, which takes up to 5 s for each check.
-    private const int MaxCheckRequests = 60;
-    private static readonly TimeSpan CheckRequestInterval = TimeSpan.FromMilliseconds(250);
-
     private ServiceView View => server.Node.Service;
 
     /// <summary>Follows the view until the server stops.</summary>
@@ -26,10 +22,7 @@ internal sealed class SwitchAnnouncer(RespServer server)
             if (announced is not null && view.PrimaryAddress is { } primary && primary != announced)
                 Announce(announced, primary);
             if (view.IsLeaving && !wasLeaving)
-            {
                 _ = RequestRoleChecksAsync(stopping);
-                _ = server.Switchover.ShedClientsAsync(stopping);
-            }
             announced = view.PrimaryAddress ?? announced;
             wasLeaving = view.IsLeaving;
             await view.Replaced.WaitAsync(stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -41,17 +34,17 @@ internal sealed class SwitchAnnouncer(RespServer server)
         foreach (var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, previous, primary))
             Send(message, ListenerMode.Sentinel);
         // StackExchange.Redis subscribes at only one Sentinel, which may have failed with the previous primary.
-        Send(ReportedRole.CheckRequest, ListenerMode.Standalone);
+        Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);
     }
 
     private async Task RequestRoleChecksAsync(CancellationToken stopping)
     {
-        for (var i = 0; i < MaxCheckRequests && View.IsLeaving; i++)
+        for (var i = 0; i < StackExchangeRules.MaxCheckRequests && View.IsLeaving; i++)
         {
-            await Task.Delay(CheckRequestInterval, stopping);
+            await Task.Delay(StackExchangeRules.CheckRequestInterval, stopping);
             // During a check, the client spreads its commands over several nodes. A pause would prolong that.
-            if (server.Switchover.Pause is null && server.Connections.Any(client => client.Session.Role.NeedsCheck))
-                Send(ReportedRole.CheckRequest, ListenerMode.Standalone);
+            if (server.Switchover.Pause is null && server.Connections.Any(client => client.Session.StackExchange.NeedsCheck))
+                Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);
         }
     }
 

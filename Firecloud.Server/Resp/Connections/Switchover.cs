@@ -1,198 +1,151 @@
-using System.Diagnostics;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Switchovers;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>
-/// Claims and releases the role of the primary, and moves the clients of a leaving node to another node. See "Switchover" in
-/// docs/internals/protocol.md.
+/// Runs <see cref="PrimaryRole"/> and <see cref="ConnectionDrain"/>, and applies their states to the node and its connections.
 /// </summary>
 /// <param name="server">The local server.</param>
 internal sealed class Switchover(RespServer server)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
 
-    // A primary that is unreachable for a shorter time, for example during a garbage collection, keeps its role.
-    private static readonly TimeSpan FailoverDelay = TimeSpan.FromMilliseconds(500);
-
-    // The time that each step of a pause may take in addition to the measured round trips.
-    private static readonly TimeSpan StepAllowance = TimeSpan.FromMilliseconds(400);
-
-    private static readonly TimeSpan SlowCommandTimeout = TimeSpan.FromSeconds(3);
-    private static readonly TimeSpan MaxPauseExtension = TimeSpan.FromSeconds(1.5);
-
-    // The time for which a leaving node lets its clients follow Sentinel or redirects before it closes their connections.
-    private static readonly TimeSpan FollowPeriod = TimeSpan.FromSeconds(2.5);
-    private static readonly TimeSpan LastResponseTimeout = TimeSpan.FromSeconds(1);
-
-    // The deadlines of a stop are measured from its start, and leave the coordinator one second of NodeDrain's timeout.
-    private static readonly TimeSpan ServingDeadline = TimeSpan.FromSeconds(5.5);
-    private static readonly TimeSpan ClosingDeadline = TimeSpan.FromSeconds(6.5);
-
-    private readonly Stopwatch _stopTime = new();
+    private readonly ConnectionDrain _drain = new();
+    private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ClientPause? _pause;
-    private volatile bool _isClosing;
+    private volatile StopRequest _stop;
+    private RedisListeners _advertised = RedisListeners.None;
 
     /// <summary>Gets the pause that is in progress, or null.</summary>
     public ClientPause? Pause => _pause;
 
     /// <summary>Gets a value indicating whether the Redis listener is closing its connections and accepts no new ones.</summary>
-    public bool IsClosing => _isClosing;
+    public bool IsClosing => _drain.RefusesClients;
 
-    private ServiceView View => server.Node.Service;
+    private static long NowMs => TimeProvider.System.MonotonicMs();
 
-    private IEnumerable<RespConnection> DataClients => server.Connections.Where(client => !client.Session.IsSentinel);
+    private IEnumerable<RespConnection> DataConnections => server.Connections.Where(client => !client.Session.IsSentinel);
 
-    private bool CanDirectClients => server.SentinelAddress is not null || DataClients.Any(client => client.Session.IsCluster);
-
-    /// <summary>Advertises the listeners once the node is ready, and then follows the view until the server stops.</summary>
+    /// <summary>Follows the view until the server stops.</summary>
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
     {
+        var role = new PrimaryRole(NowMs, server.Settings.OutageGraceMs);
         try
         {
-            await WaitForWarmUpAsync(stopping);
-            server.Node.Advertise(listeners);
-            while (true)
+            while (!stopping.IsCancellationRequested)
             {
-                await ClaimAsync(listeners, stopping);
-                await WaitForViewAsync(view => !view.IsPreferred, stopping);
-                await ReleaseAsync(listeners, stopping);
+                Apply(role, listeners);
+                var view = server.Node.Service;
+                var noticePeriod =
+                    role.State == RoleState.Primary && !view.IsPreferred
+                        ? await server.Node.Drain.GetNoticePeriodAsync()
+                        : TimeSpan.Zero;
+                var input = Observe(view, listeners) with { NoticePeriodMs = (long)noticePeriod.TotalMilliseconds };
+                var hasRoleChanged = role.Step(input);
+                var hasDrainChanged = StepDrain(input);
+                if (!hasRoleChanged && !hasDrainChanged)
+                    await GetNextChange(view, role).WaitAsync(stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
-        }
-        catch (OperationCanceledException)
-        {
-            server.Node.Advertise(RedisListeners.None);
-        }
-    }
-
-    /// <summary>Gives the clients of a stopping node time to leave, if another member can serve them.</summary>
-    public async Task MoveClientsAsync()
-    {
-        _stopTime.Start();
-        var hasSentinel = server.SentinelAddress is not null;
-        if (CanDirectClients)
-            await PollAsync(IsFinished, FollowPeriod);
-        _isClosing = true;
-        DrainAfterNextResponse();
-        await PollAsync(IsFinished, LastResponseTimeout);
-        await PollAsync(() => IsFinished() || !DataClients.Any(NeedsTime), ServingDeadline - _stopTime.Elapsed);
-
-        bool NeedsTime(RespConnection client) =>
-            client.IsBusy || (hasSentinel && (client.Session.IsBlocked || client.Session.IsStackExchange));
-
-        bool IsFinished() => !View.IsOtherPreferred || !DataClients.Any();
-    }
-
-    /// <summary>Makes the clients that ignore announcements reconnect, if this node remains demoted.</summary>
-    public async Task ShedClientsAsync(CancellationToken stopping)
-    {
-        await Task.Delay(FollowPeriod, stopping);
-        await WaitForViewAsync(view => !view.IsLeaving || !view.IsTarget, stopping);
-        if (View.IsLeaving)
-            DrainAfterNextResponse();
-    }
-
-    /// <summary>Refuses new clients, and waits until each connection has delivered its responses and has closed.</summary>
-    public async Task CloseConnectionsAsync()
-    {
-        _stopTime.Start();
-        _isClosing = true;
-        // Some clients abandon the commands of their other connections when they lose their Sentinel.
-        await DrainAsync(DataClients);
-        await DrainAsync(server.Connections);
-    }
-
-    private static async Task PollAsync(Func<bool> isDone, TimeSpan timeout)
-    {
-        var startedAt = Stopwatch.GetTimestamp();
-        while (!isDone() && Stopwatch.GetElapsedTime(startedAt) < timeout)
-            await Task.Delay(PollInterval);
-    }
-
-    // StackExchange.Redis would fail the commands behind that response, so ReportedRole moves it instead. Redirects move
-    // the clients of the Redis Cluster listener.
-    private void DrainAfterNextResponse()
-    {
-        foreach (var client in DataClients.Where(client => client.Session is { IsStackExchange: false, IsCluster: false }))
-            client.DrainAfterNextResponse();
-    }
-
-    private async Task DrainAsync(IEnumerable<RespConnection> clients)
-    {
-        while (clients.Any() && _stopTime.Elapsed < ClosingDeadline)
-        {
-            foreach (var client in clients)
-                client.Drain();
-            await Task.Delay(PollInterval);
-        }
-    }
-
-    // A client that reconnects to a starting node waits for it to reach the other members, instead of receiving errors.
-    private async Task WaitForWarmUpAsync(CancellationToken stopping)
-    {
-        _pause = new ClientPause();
-        await PollAsync(() => !server.Node.IsWarmingUp, TimeSpan.FromMilliseconds(server.Settings.OutageGraceMs));
-        EndPause();
-        while (server.Node.IsWarmingUp)
-            await Task.Delay(PollInterval, stopping);
-    }
-
-    private async Task WaitForViewAsync(Func<ServiceView, bool> condition, CancellationToken stopping)
-    {
-        for (var view = View; !condition(view); view = View)
-            await view.Replaced.WaitAsync(stopping);
-    }
-
-    private async Task ClaimAsync(RedisListeners listeners, CancellationToken stopping)
-    {
-        do
-        {
-            await WaitForViewAsync(MayClaim, stopping);
-            await PollAsync(() => !View.HasLostPrimary, FailoverDelay);
-        } while (!MayClaim(View));
-        server.Node.Advertise(listeners with { IsPrimary = true });
-        server.Log.Info("F333 This node is the primary, to which Sentinel and /ownerz direct Redis clients.");
-
-        static bool MayClaim(ServiceView view) => view is { IsPreferred: true, PrimaryAddress: null };
-    }
-
-    // Some clients react to an announcement by closing their connections and resending the commands that have no response. No
-    // command may therefore be in progress from the release until those clients have left.
-    private async Task ReleaseAsync(RedisListeners listeners, CancellationToken stopping)
-    {
-        if (!CanDirectClients || View.Outage is not null || !DataClients.Any())
-        {
-            server.Node.Advertise(listeners);
-            return;
-        }
-        var stepTimeout = StepAllowance + await server.Node.Drain.GetNoticePeriodAsync();
-        _pause = new ClientPause();
-        try
-        {
-            var startedAt = Stopwatch.GetTimestamp();
-            await WaitWhileAnyAsync(client => client.IsBusy, stepTimeout);
-            _pause.SplitsPipelines = true;
-            await WaitWhileAnyAsync(client => client is { IsBusy: true, IsDelayedByClient: false }, SlowCommandTimeout);
-            server.Node.Advertise(listeners);
-            await PollAsync(() => View.PrimaryAddress is { } primary && primary != listeners.Server, stepTimeout);
-            // Whatever has delayed these steps is likely to delay the announcement and the clients too.
-            var elapsed = Stopwatch.GetElapsedTime(startedAt);
-            await Task.Delay(stepTimeout + (elapsed < MaxPauseExtension ? elapsed : MaxPauseExtension), stopping);
         }
         finally
         {
-            EndPause();
+            SetPause(isPaused: false, splitsPipelines: false);
+            server.Node.Advertise(RedisListeners.None);
+            _closed.TrySetResult();
         }
     }
 
-    private void EndPause() => Interlocked.Exchange(ref _pause, null)!.End();
-
-    private Task WaitWhileAnyAsync(Func<RespConnection, bool> isBusy, TimeSpan timeout)
+    /// <summary>Waits until each connection has delivered its responses and has closed, or until the drain times out.</summary>
+    public Task StopAsync(StopRequest request)
     {
+        _stop = request;
+        _stopRequested.TrySetResult();
+        return _closed.Task;
+    }
+
+    // No event reports the state of the connections, so it is polled.
+    private Task GetNextChange(ServiceView view, PrimaryRole role) =>
+        role.IsSteady && _drain.IsSteady ? Task.WhenAny(view.Replaced, _stopRequested.Task) : Task.Delay(PollInterval);
+
+    internal SwitchoverInput Observe(ServiceView view, RedisListeners listeners)
+    {
+        var hasSentinel = server.SentinelAddress is not null;
+        var clients = DataConnections.Where(client => client.User is not null).ToList();
+        return new SwitchoverInput
+        {
+            NowMs = NowMs,
+            Stop = _stop,
+            IsWarmingUp = server.Node.IsWarmingUp,
+            HasQuorum = view.Outage is null,
+            IsPreferred = view.IsPreferred,
+            HasOtherPrimary = view.PrimaryAddress is { } primary && primary != listeners.Server,
+            HasLostPrimary = view.HasLostPrimary,
+            IsAvoided = view is { IsLeaving: true, IsTarget: false },
+            CanDirectClients = hasSentinel || clients.Exists(client => client.Session.IsCluster),
+            HasClients = clients.Count > 0,
+            HasBusyClients = clients.Exists(client => client.IsBusy),
+            HasRunningCommands = clients.Exists(client => client is { IsBusy: true, IsDelayedByClient: false }),
+            HasLateFollowers =
+                hasSentinel && clients.Exists(client => client.Session.IsBlocked || StackExchangeRules.AppliesTo(client.Session)),
+            HasSentinelClients = server.Connections.Any(client => client is { Session.IsSentinel: true, User: not null }),
+        };
+    }
+
+    private void Apply(PrimaryRole role, RedisListeners listeners)
+    {
+        SetPause(role.PausesClients, role.SplitsPipelines);
+        var advertised = role.AdvertisesListeners ? listeners with { IsPrimary = role.IsPrimary } : RedisListeners.None;
+        if (advertised == _advertised)
+            return;
+        _advertised = advertised;
+        server.Node.Advertise(advertised);
+        if (role.IsPrimary)
+            server.Log.Info("F333 This node is the primary, to which Sentinel and /ownerz direct Redis clients.");
+    }
+
+    private void SetPause(bool isPaused, bool splitsPipelines)
+    {
+        if (!isPaused)
+        {
+            Interlocked.Exchange(ref _pause, null)?.End();
+            return;
+        }
+        if (_pause?.SplitsPipelines == splitsPipelines)
+            return;
+        _pause ??= new ClientPause();
+        _pause.SplitsPipelines = splitsPipelines;
         // A connection marks itself as busy and then checks for a pause. This barrier saves it a fence in each batch.
         Interlocked.MemoryBarrierProcessWide();
-        return PollAsync(() => !DataClients.Any(isBusy), timeout);
+    }
+
+    private bool StepDrain(in SwitchoverInput input)
+    {
+        var hasChanged = _drain.Step(input);
+        switch (_drain.State)
+        {
+            case DrainState.Shedding or DrainState.LastResponses when hasChanged:
+                // Redirects move the clients of the Redis Cluster listener.
+                foreach (
+                    var client in DataConnections.Where(each =>
+                        !each.Session.IsCluster && !StackExchangeRules.AppliesTo(each.Session)
+                    )
+                )
+                    client.DrainAfterNextResponse();
+                break;
+            case DrainState.Closing or DrainState.ClosingSentinel:
+                foreach (var client in _drain.State == DrainState.Closing ? DataConnections : server.Connections)
+                    client.Drain();
+                break;
+            case DrainState.Closed:
+                _closed.TrySetResult();
+                break;
+        }
+        return hasChanged;
     }
 }

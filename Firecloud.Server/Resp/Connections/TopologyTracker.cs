@@ -40,6 +40,6 @@ internal sealed class TopologyTracker(RespServer server, string address)
             return;
         // A failed primary sends no redirect, so StackExchange.Redis would wait for its periodic check.
         foreach (var client in server.Connections.Where(client => client.Session.IsCluster))
-            client.Notifications.Announce(ReportedRole.CheckRequest);
+            client.Notifications.Announce(StackExchangeRules.CheckRequest);
     }
 }

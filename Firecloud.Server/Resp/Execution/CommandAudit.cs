@@ -35,7 +35,7 @@ internal static class CommandAudit
         if (!IsAudited(call) && !(IsDenial(call.Rejection ?? error) && call.Server.Audit.Kind != AuditKind.Off))
             return;
         // StackExchange.Redis sends this read whatever the prefixes of its user, and ignores the denial.
-        if (ReportedRole.ReadsTieBreaker(call))
+        if (StackExchangeRules.ReadsTieBreaker(call))
             return;
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);

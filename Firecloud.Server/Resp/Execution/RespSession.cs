@@ -58,9 +58,6 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The name of the client library, as set with CLIENT SETINFO.</summary>
     public string Library { get; set; } = "";
 
-    /// <summary>True if the client library is StackExchange.Redis.</summary>
-    public bool IsStackExchange => Library.StartsWith("SE.Redis", StringComparison.Ordinal);
-
     /// <summary>The version of the client library, as set with CLIENT SETINFO.</summary>
     public string LibraryVersion { get; set; } = "";
 
@@ -95,8 +92,8 @@ internal sealed class RespSession(TimeProvider time)
     /// </summary>
     public int RepliesToSkip { get; set; }
 
-    /// <inheritdoc cref="ReportedRole"/>
-    public ReportedRole Role { get; } = new();
+    /// <inheritdoc cref="StackExchangeRules"/>
+    public StackExchangeRules StackExchange { get; } = new();
 
     /// <summary>True while the connection waits in a blocking command.</summary>
     public bool IsBlocked { get; set; }

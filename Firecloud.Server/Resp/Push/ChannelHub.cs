@@ -37,6 +37,9 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private readonly ConcurrentDictionary<string, ChannelFeed> _feeds = [];
     private ulong _prefixLengths; // Bit N is set if an indexed prefix has N bytes.
 
+    /// <summary>Gets the channels on which patterns receive the server's own messages.</summary>
+    public byte[][] AnnouncedChannels { get; init; } = [];
+
     /// <summary>Gets the subscriptions to channels.</summary>
     public SubscriptionIndex Channels { get; } = new();
 

@@ -205,10 +205,11 @@ internal sealed class ClientNotifications(
         var (channel, payload) = message;
         lock (_lock)
         {
-            if (_subscriptions.GetNames(isPattern: false).Contains(channel, BytesComparer.Instance))
-                Enqueue(CreatePubSubMessage(null, channel, payload), message.Size);
-            foreach (var pattern in _subscriptions.GetNames(isPattern: true).Where(each => Glob.Matches(each, channel)))
-                Enqueue(CreatePubSubMessage(pattern, channel, payload), pattern.Length + message.Size);
+            foreach (var subscription in _subscriptions.FindAnnounced(channel))
+            {
+                var pattern = subscription.IsPattern ? subscription.Name : null;
+                Enqueue(CreatePubSubMessage(pattern, channel, payload), subscription.Name.Length + message.Size);
+            }
             UpdateMemoryUsage();
         }
     }

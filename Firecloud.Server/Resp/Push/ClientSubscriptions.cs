@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
 
@@ -11,6 +12,12 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
 {
     private const int OverheadBytes = 500; // The estimated size of a subscription and its entries in the hub, in bytes.
 
+    // Patterns are matched against the announced channels when they are added, and within these limits, so that no client can
+    // delay an announcement.
+    private const int MaxAnnouncedPatterns = 8;
+    private const int MaxAnnouncedPatternBytes = 64;
+
+    private readonly List<(byte[] Channel, Subscription Pattern)> _announced = [];
     private readonly Dictionary<byte[], Subscription> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], Subscription> _patterns = new(BytesComparer.Instance);
 
@@ -25,6 +32,13 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
 
     public byte[][] GetNames(bool isPattern) => [.. GetMap(isPattern).Keys];
 
+    /// <summary>Returns the subscriptions that receive the server's own messages on a channel.</summary>
+    public IEnumerable<Subscription> FindAnnounced(byte[] channel)
+    {
+        var patterns = _announced.Where(match => match.Channel.AsSpan().SequenceEqual(channel)).Select(match => match.Pattern);
+        return _channels.TryGetValue(channel, out var subscription) ? patterns.Prepend(subscription) : patterns;
+    }
+
     /// <summary>Adds a subscription. An existing one with the same name is replaced only if another user made it.</summary>
     public void Add(Subscription subscription)
     {
@@ -36,6 +50,13 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
         Bytes += subscription.Name.Length + OverheadBytes;
         ShardChannelCount += ChannelNames.IsSharded(subscription.Name) ? 1 : 0;
         hub.Add(subscription);
+        if (
+            subscription is not { IsPattern: true, Name.Length: <= MaxAnnouncedPatternBytes }
+            || _announced.Count >= MaxAnnouncedPatterns
+        )
+            return;
+        foreach (var channel in hub.AnnouncedChannels.Where(channel => Glob.Matches(subscription.Name, channel)))
+            _announced.Add((channel, subscription));
     }
 
     public void Remove(byte[] name, bool isPattern)
@@ -43,6 +64,7 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
         if (!GetMap(isPattern).Remove(name, out var subscription))
             return;
         subscription.HasEnded = true;
+        _announced.RemoveAll(match => match.Pattern.HasEnded);
         Bytes -= name.Length + OverheadBytes;
         ShardChannelCount -= ChannelNames.IsSharded(name) ? 1 : 0;
         hub.Remove(subscription);
@@ -60,6 +82,7 @@ internal sealed class ClientSubscriptions(ChannelHub hub)
             map.Clear();
             ClientOverhead.Trim(map);
         }
+        _announced.Clear();
         Bytes = 0;
         ShardChannelCount = 0;
         _ = hub.RemoveAsync(all);

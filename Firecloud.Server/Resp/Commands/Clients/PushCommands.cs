@@ -132,7 +132,7 @@ internal static class PushCommands
             return ChannelNames.Validate(channel, maxKeyBytes) ?? (user.CanSeeKey(channel) ? null : ChannelNames.NoPermission);
         if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
             return error;
-        if (call.Session.IsSentinel || channel.AsSpan().SequenceEqual(ReportedRole.CheckRequest.Channel))
+        if (call.Session.IsSentinel || channel.AsSpan().SequenceEqual(StackExchangeRules.CheckRequest.Channel))
             return null;
         if (GetKeyPrefix(channel, isPattern) is { } prefix)
             return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);

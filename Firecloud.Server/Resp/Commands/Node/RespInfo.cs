@@ -147,7 +147,7 @@ internal static class RespInfo
         {
             "replication" when call.Topology is null =>
             [
-                ("role", await call.Session.Role.GetAsync(call)),
+                ("role", await call.Session.StackExchange.GetRoleAsync(call)),
                 ("connected_slaves", 0),
             ],
             // Empty for a user with key prefixes. Counting that user's keys is too slow, because clients send INFO on connect.

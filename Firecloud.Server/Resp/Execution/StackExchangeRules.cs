@@ -11,11 +11,16 @@ using Firecloud.Protocol.PubSub;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Selects the role that INFO reports on one connection. The role is master, except while StackExchange.Redis must be moved away
-/// from a member that is stopping or demoted.
+/// The rules that move StackExchange.Redis away from a member that is stopping or demoted. An instance selects the role that INFO
+/// reports on one connection, which is otherwise master.
 /// </summary>
-internal sealed class ReportedRole
+internal sealed class StackExchangeRules
 {
+    /// <summary>The maximum number of requests for a check. The client ignores them while it waits for a node that is down.</summary>
+    public const int MaxCheckRequests = 60;
+
+    public static readonly TimeSpan CheckRequestInterval = TimeSpan.FromMilliseconds(250);
+
     /// <summary>The message that makes StackExchange.Redis check the roles of all its servers.</summary>
     public static readonly ChannelMessage CheckRequest = new("__Booksleeve_MasterChanged"u8.ToArray(), "*"u8.ToArray());
 
@@ -27,6 +32,12 @@ internal sealed class ReportedRole
 
     /// <summary>True if the client can be moved and still regards this node as a master.</summary>
     public bool NeedsCheck => _isMovable && !_isReplica;
+
+    /// <summary>
+    /// Returns true if the client library is StackExchange.Redis. Its connection must not close with a response, because the
+    /// client would fail the commands behind it.
+    /// </summary>
+    public static bool AppliesTo(RespSession session) => session.Library.StartsWith("SE.Redis", StringComparison.Ordinal);
 
     /// <summary>Returns true for the read that the client's handshake includes unless the client uses Sentinel.</summary>
     public static bool ReadsTieBreaker(CommandCall call) =>
@@ -43,10 +54,10 @@ internal sealed class ReportedRole
     }
 
     /// <summary>Returns the role for the client's current check.</summary>
-    public async Task<string> GetAsync(CommandCall call)
+    public async Task<string> GetRoleAsync(CommandCall call)
     {
         var view = call.Server.Node.Service;
-        _isMovable = !_isDirect && call.Session.IsStackExchange;
+        _isMovable = !_isDirect && AppliesTo(call.Session);
         // A client that completed its handshake now would select this node, and could not be moved in time.
         if (_isMovable && view.IsStopping && call.Session.ConnectedMs > view.Departure!.SinceMs)
             call.Client.Close();

@@ -1,0 +1,93 @@
+using Firecloud.Actors.Node;
+
+namespace Firecloud.Server.Resp.Switchovers;
+
+internal enum DrainState
+{
+    Serving,
+
+    /// <summary>The node is demoted, and its clients have time to follow Sentinel or redirects.</summary>
+    Demoted,
+
+    /// <summary>The node remains demoted, and has asked the clients that ignore announcements to reconnect.</summary>
+    Shedding,
+
+    /// <summary>The node is stopping, and its clients have time to follow Sentinel or redirects.</summary>
+    Redirecting,
+
+    /// <summary>New clients are refused, and each connection closes with its next response.</summary>
+    LastResponses,
+
+    /// <summary>The node waits for the clients that are busy or that follow Sentinel late.</summary>
+    Lingering,
+
+    /// <summary>The connections close between two commands, except those of Sentinel.</summary>
+    Closing,
+
+    /// <summary>Sentinel closes last, because some clients abandon their other commands when they lose it.</summary>
+    ClosingSentinel,
+
+    Closed,
+}
+
+/// <summary>The state machine that moves the clients of a leaving node. See "Switchover" in docs/internals/protocol.md.</summary>
+internal sealed class ConnectionDrain
+{
+    // All durations are parts of the node's drain, whose last three sixteenths remain for the coordinator.
+    private const int UnitMs = NodeDrain.TimeoutSeconds * 1000 / 16;
+    private const int FollowPeriodMs = 5 * UnitMs;
+    private const int LastResponseTimeoutMs = 2 * UnitMs;
+    private const int ServingDeadlineMs = 11 * UnitMs;
+    private const int ClosingDeadlineMs = 13 * UnitMs;
+
+    private long _stopStartMs;
+    private long _deadlineMs;
+
+    public DrainState State { get; private set; }
+
+    public bool RefusesClients => State >= DrainState.LastResponses;
+
+    /// <summary>Gets a value indicating whether only a new view or a request to stop can change the state.</summary>
+    public bool IsSteady => State is DrainState.Serving or DrainState.Shedding;
+
+    /// <summary>Makes at most one transition, and returns true if it did.</summary>
+    public bool Step(in SwitchoverInput input)
+    {
+        var next = GetNextState(input, isOverdue: input.NowMs >= _deadlineMs);
+        if (next == State)
+            return false;
+        if (State < DrainState.Redirecting)
+            _stopStartMs = input.NowMs;
+        State = next;
+        _deadlineMs = State switch
+        {
+            DrainState.LastResponses => input.NowMs + LastResponseTimeoutMs,
+            DrainState.Lingering => _stopStartMs + ServingDeadlineMs,
+            >= DrainState.Closing => _stopStartMs + ClosingDeadlineMs,
+            _ => input.NowMs + FollowPeriodMs,
+        };
+        return true;
+    }
+
+    private DrainState GetNextState(in SwitchoverInput input, bool isOverdue)
+    {
+        var canMoveClients = input is { HasClients: true, HasQuorum: true, IsPreferred: false };
+        return State switch
+        {
+            < DrainState.Closing when input.Stop == StopRequest.Close => DrainState.Closing,
+            < DrainState.Redirecting when input.Stop == StopRequest.MoveClients => DrainState.Redirecting,
+            DrainState.Serving when input is { IsAvoided: true, CanDirectClients: true } => DrainState.Demoted,
+            DrainState.Demoted or DrainState.Shedding when !input.IsAvoided => DrainState.Serving,
+            DrainState.Demoted when isOverdue => DrainState.Shedding,
+            >= DrainState.Redirecting and < DrainState.Closing when !canMoveClients => DrainState.Closing,
+            DrainState.Redirecting when !input.CanDirectClients || isOverdue => DrainState.LastResponses,
+            DrainState.LastResponses when isOverdue => DrainState.Lingering,
+            DrainState.Lingering when input is { HasBusyClients: false, HasLateFollowers: false } || isOverdue =>
+                DrainState.Closing,
+            DrainState.Closing when !input.HasClients || isOverdue => DrainState.ClosingSentinel,
+            DrainState.ClosingSentinel when input is { HasClients: false, HasSentinelClients: false } || isOverdue =>
+                DrainState.Closed,
+            _ => State,
+        };
+    }
+}
