@@ -20,6 +20,7 @@
 //   both      HandOverBatch                    coordinators          Claims and releases of shards.
 //   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
+//   receives  CachesFull                       replicas              The sender has no space left for caches.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
 //   sends     ShardsOwned                      NodeActor             The source of a node event.
@@ -63,6 +64,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
     private readonly LoadControl _load;
+    private readonly CacheAdmission _caches = new();
     private readonly RequestAuthorizer _authorizer;
     private readonly CoordinatorTelemetry _telemetry;
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
@@ -144,6 +146,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RefreshRequest refresh:
                 _coordinator.OnRefresh(refresh);
                 break;
+            case CachesFull report:
+                _caches.OnReport(report, NowMs);
+                break;
             case PromisedBallots promises:
                 _coordinator.OnPromises(promises.ByShard);
                 break;
@@ -207,6 +212,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case HandOverBatch batch when HasSenderAddressOf(batch.From):
                 _coordinator.OnHandOvers(batch);
+                break;
+            case CachesFull report:
+                _caches.OnReport(report, NowMs);
                 break;
             case ActivityReport activity:
                 _node.Contention.OnReport(activity.PrincipalIds, _node.Time.MonotonicMs());
@@ -326,8 +334,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnFlush()
     {
         _isFlushScheduled = false;
-        var areCachesFull = _node.Counters.Store is { FullForCaches: true };
-        _coordinator.Proposer.Context.Reserve.FullCaches = areCachesFull ? _node.Settings.Storage.Caches : CacheKeys.None;
+        UpdateCacheAdmission();
         var output = _coordinator.Flush();
         foreach (var (members, request) in output.ToReplicas)
             SendToReplicas(members, request, output.DeltaRecipients);
@@ -344,6 +351,16 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         output.OnPaused?.Invoke();
         ScheduleRecheck();
         DecodeQueuedClientFrames();
+    }
+
+    private void UpdateCacheAdmission()
+    {
+        var caches = _node.Settings.Storage.Caches;
+        if (caches.IsEmpty)
+            return;
+        var mustRefuse = _caches.MustRefuse(_node.Configuration.Votes, _membershipView?.Usable ?? [], NowMs);
+        _coordinator.Proposer.Context.Reserve.FullCaches = mustRefuse ? caches : CacheKeys.None;
+        _node.Counters.RefusesCacheWrites = mustRefuse;
     }
 
     // The Flush message is queued behind all messages that are already in the mailbox, so output is batched under load.

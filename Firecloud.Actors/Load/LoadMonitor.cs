@@ -34,7 +34,7 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
         Interlocked.Add(ref counters.Ticks, request.Duration.Ticks);
         if (request.IsFailure)
             Interlocked.Increment(ref counters.Failures);
-        if (request.Key is not null)
+        if (request is { Key: not null, IsGroup: false })
             _keys.Add(request);
         if (request.Duration >= slowThreshold)
             SlowLog.Add(request);

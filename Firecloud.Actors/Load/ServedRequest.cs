@@ -15,6 +15,9 @@ internal readonly record struct ServedRequest(string User, string Command, byte[
 
     public int Database { get; init; }
 
+    /// <summary>Gets a value indicating whether the request only groups others, which count the key.</summary>
+    public bool IsGroup { get; init; }
+
     public bool IsFailure { get; init; }
 
     /// <summary>Gets the part of the duration in which a script or an operation on a collection ran.</summary>

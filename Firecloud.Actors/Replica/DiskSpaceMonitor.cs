@@ -1,6 +1,8 @@
+using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
@@ -11,7 +13,7 @@ namespace Firecloud.Actors.Replica;
 internal sealed class DiskSpaceMonitor(
     Firecloud.Protocol.Replicas.Replica replica,
     IOpenStore store,
-    NodeContext node,
+    Func<NodeContext> getNode,
     ILoggingAdapter log,
     Action<DiskSpaceChanged> onChanged
 )
@@ -20,8 +22,7 @@ internal sealed class DiskSpaceMonitor(
     private const int ChecksPerSizeUpdate = 10;
     private const int ErrorLogIntervalMs = 60_000;
 
-    private readonly NodeContext _node = node;
-    private readonly IReadOnlyList<string> _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
+    private readonly IReadOnlyList<string> _movedAsideDirectories = getNode().Settings.Storage.GetMovedAsideDirectories();
     private long _lastCheckMs;
     private int _checkCount;
     private long _capacityBytes;
@@ -30,10 +31,12 @@ internal sealed class DiskSpaceMonitor(
     private long _nextErrorLogMs = long.MinValue;
     private (long SizeBytes, long PendingCompactionBytes) _size;
 
+    private NodeContext Node => getNode();
+
     public void OnTick(long nowMs)
     {
         if (nowMs - _lastCheckMs >= CheckIntervalMs)
-            Check();
+            CheckAndReport();
     }
 
     /// <summary>Checks whether an in-memory store is full, because it can fill up between two periodic checks.</summary>
@@ -43,13 +46,13 @@ internal sealed class DiskSpaceMonitor(
             return;
         var space = store.Poll();
         if (space.IsFull != replica.DiskSpace.IsFull || IsFullForCaches(space) != IsFullForCaches(replica.DiskSpace))
-            Check();
+            CheckAndReport();
     }
 
     public void Check()
     {
-        _lastCheckMs = _node.Time.MonotonicMs();
-        var storage = _node.Settings.Storage;
+        _lastCheckMs = Node.Time.MonotonicMs();
+        var storage = Node.Settings.Storage;
         var diskSpace = store.Poll(_cacheMarginBytes);
         var previous = replica.DiskSpace;
         replica.DiskSpace = diskSpace;
@@ -71,17 +74,15 @@ internal sealed class DiskSpaceMonitor(
         )
         {
             Exhausted = diskSpace.IsExhausted,
-            // A member that catches up receives the new entries before the space of the evicted ones is free.
-            FullForCaches = IsFullForCaches(diskSpace) && replica.Stream is null,
             CapacityBytes = _capacityBytes,
             SizeBytes = _size.SizeBytes,
             PendingCompactionBytes = _size.PendingCompactionBytes,
             BackgroundErrors = _backgroundErrors,
             MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
         };
-        _node.Counters.Store = status;
-        _node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
-        _node.Counters.CacheSpace = new CacheSpace(
+        Node.Counters.Store = status;
+        Node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
+        Node.Counters.CacheSpace = new CacheSpace(
             _capacityBytes - _cacheMarginBytes,
             diskSpace.SettledHeadroomBytes + diskSpace.ReclaimableBytes - _cacheMarginBytes
         );
@@ -96,6 +97,18 @@ internal sealed class DiskSpaceMonitor(
                 status.DescribeUsage(),
                 status.DescribeRemedy()
             );
+    }
+
+    private void CheckAndReport()
+    {
+        Check();
+        if (!IsFullForCaches(replica.DiskSpace))
+            return;
+        var report = new CachesFull(Node.Self);
+        Node.Peers[Node.Self].Coordinator.Tell(report, ActorRefs.NoSender);
+        var frame = Node.EncodeToSend(report);
+        foreach (var peer in Node.Others)
+            frame.TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
     }
 
     // A compaction may borrow most of the margin.
@@ -125,7 +138,7 @@ internal sealed class DiskSpaceMonitor(
         log.Warning(
             "F222 A flush or a compaction has failed (failures: {Count}). The file LOG in {Directory} states the cause.",
             _backgroundErrors,
-            _node.Settings.Storage.DataDirectory
+            Node.Settings.Storage.DataDirectory
         );
     }
 }

@@ -94,7 +94,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         );
         var log = Context.GetLogger();
         _reporter = new ReplicaReporter(_replica, _store, node.Counters, log);
-        _diskSpace = new DiskSpaceMonitor(_replica, _store, node, log, change => _parent.Tell(change, Self));
+        _diskSpace = new DiskSpaceMonitor(_replica, _store, () => _node, log, change => _parent.Tell(change, Self));
         _transfers = new TransferAuthorizer(_replica, Context.System, () => _node);
         _forceRecovery = new ForceRecoveryCommand(_replica);
     }

@@ -155,6 +155,9 @@ internal sealed class NodeCounters
     /// <inheritdoc cref="Runtime.CacheSpace"/>
     public CacheSpace CacheSpace { get; internal set; } = new(0, 0);
 
+    /// <summary>Gets a value indicating whether too many members of the node's cell have no space left for caches.</summary>
+    public bool RefusesCacheWrites { get; internal set; }
+
     /// <summary>Gets the number of cache entries that this node has evicted.</summary>
     public long EvictedKeys { get; internal set; }
 

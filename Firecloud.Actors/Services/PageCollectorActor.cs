@@ -99,6 +99,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // True if all garbage must be collected now, even at a high cost.
     private bool IsShortOfSpace => DiskSpaceStatus.MustRelease(GarbageBytes, HeadroomBytes);
 
+    // Eviction counts the garbage as free space, so it must not wait for the next full scan.
+    private bool DelaysCaches => !node.Settings.Storage.Caches.IsEmpty && GarbageBytes > node.Counters.CacheSpace.FreeBytes / 8;
+
     private bool MustCancelBackups => IsShortOfSpace && GarbageBytes >= Math.Min(MinCancellationBytes, StoreBytes / 20);
 
     protected override void PreStart()
@@ -139,7 +142,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         if (scan.IsRunning)
             return;
-        if (scan == _frequentScan && IsShortOfSpace)
+        if (scan == _frequentScan && (IsShortOfSpace || DelaysCaches))
             Start(_fullScan);
         if (_backupShard is { } shard)
             CheckBackup(shard);

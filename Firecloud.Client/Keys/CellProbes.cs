@@ -7,12 +7,11 @@ internal static class CellProbes
 {
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromMilliseconds(500);
 
-    /// <summary>Returns the reason why a cell refuses writes for lack of space, or null if no member reports one.</summary>
+    /// <summary>Returns the reason why a cell refuses writes for lack of space, or null if none is reported.</summary>
     public static async Task<string?> FindWriteRefusalAsync(StoreOperations store)
     {
-        // Only a shard owner knows that it refuses the writes of caches, so every member is queried.
         var nodes = store.Nodes;
-        var members = nodes.Contacts.Union(nodes.Map?.Cells.SelectMany(cell => nodes.GetContacts(cell.Id)) ?? []);
+        var members = nodes.Contacts.Take(1).Union(nodes.Map?.Cells.SelectMany(cell => nodes.GetContacts(cell.Id).Take(1)) ?? []);
         var reasons = await Task.WhenAll(members.Select(GetReasonAsync)).ConfigureAwait(false);
         return Array.Find(reasons, reason => reason is not null);
 

@@ -179,6 +179,12 @@ internal static class ClusterChecks
                 $"{fullStore.DescribeLocation()} is full ({fullStore.DescribeUsage()}), so the node cannot store new values.",
                 DescribeSpaceRemedy(status)
             );
+        if (status is { RefusesCacheWrites: true, Store.Full: false } && status.DescribeRefusedWrites() is { } refusal)
+            yield return new Finding(
+                node.Node,
+                refusal,
+                "Give cache entries an expiration, or add capacity. 'firecloud usage' shows what takes the space."
+            );
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
             yield return new Finding(
                 node.Node,
@@ -282,12 +288,6 @@ internal static class ClusterChecks
                 "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
-        if (status.Store is { Full: false, FullForCaches: true } && status.DescribeRefusedWrites() is { } refusal)
-            yield return new Finding(
-                node.Node,
-                refusal,
-                "Give cache entries an expiration, or add capacity. 'firecloud usage' shows what takes the space."
-            );
         if (
             status.Store is { Full: false, FreeBytes: >= 0 } store
             && store.FreeBytes < (store.MemoryLimitBytes / 10 ?? Math.Max(store.CapacityBytes / 10, LowDiskBytes))

@@ -73,6 +73,22 @@ public sealed class EvictionTests : IAsyncLifetime
         await Polling.UntilAsync(async () => (await health.CheckHealthAsync()).Status == HealthStatus.Healthy);
     }
 
+    [Fact]
+    public async Task Cache_cannot_fill_the_other_members_if_the_master_has_more_space()
+    {
+        _cluster = await InProcessCluster.StartAsync(settings: Settings);
+        await _cluster.CrashAsync(0);
+        _cluster.StartNode(0, "firecloud.storage.memory-limit = 64 MiB");
+        await _cluster.UntilAsync(1, status => status.Members.All(member => member.Voting));
+
+        var count = 0;
+        while ((await _cluster.PutAsync(1, $"cache:{count}", new string('v', ValueBytes))).Reason != RefusalCode.DiskFull)
+            count++;
+
+        Assert.Equal(ResultKind.Done, (await _cluster.PutAsync(1, "session", "v")).Kind);
+        Assert.All(_cluster.RunningNodes, node => Assert.False(_cluster.Node(node).Counters.Store!.Full));
+    }
+
     private async Task OverfillAsync(bool onDisk)
     {
         if (onDisk)

@@ -39,7 +39,7 @@ internal sealed record LoadStatus(
         return [.. totals.Where((total, rank) => rank < MaxEntries || longest.Contains(total))];
     }
 
-    /// <summary>Returns the slowest requests. One slow request delays many others, so each kind of request appears once.</summary>
+    /// <summary>Returns the slowest requests. One delays many others, so each kind of request appears once.</summary>
     public static SlowRequest[] SelectSlowest(IEnumerable<SlowRequest> requests) =>
         [
             .. requests

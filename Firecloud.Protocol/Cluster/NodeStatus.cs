@@ -103,9 +103,6 @@ internal sealed record StoreStatus(
     /// <summary>Gets a value indicating whether the reserve of a full disk is used up too.</summary>
     public bool Exhausted { get; init; }
 
-    /// <summary>Gets a value indicating whether the remaining space is kept for keys that belong to no cache.</summary>
-    public bool FullForCaches { get; init; }
-
     /// <summary>Gets the size of the data at which new values are refused, in bytes.</summary>
     public long CapacityBytes { get; init; }
 
@@ -247,6 +244,9 @@ internal sealed record NodeStatus
     /// <summary>Gets a value indicating whether this node can currently serve requests.</summary>
     public required bool Serving { get; init; }
 
+    /// <summary>Gets a value indicating whether the cell keeps its remaining space for keys that belong to no cache.</summary>
+    public bool RefusesCacheWrites { get; init; }
+
     /// <summary>Gets the health of this node.</summary>
     public HealthStatus Health { get; init; }
 
@@ -317,9 +317,7 @@ internal sealed record NodeStatus
             && Members.Where(member => member is { Reachable: true, Voting: true, Full: false }).Sum(m => m.Votes) < VotesNeeded
         )
             return "Writes are refused, because too many stores are full.";
-        return Store is { FullForCaches: true } && Counters.GetValueOrDefault("shardsOwned") > 0
-            ? "The writes of caches are refused, because eviction has not freed enough space."
-            : null;
+        return RefusesCacheWrites ? "The writes of caches are refused, because eviction has not freed enough space." : null;
     }
 
     /// <summary>Returns a human-readable progress message for each entry in <see cref="Streams"/>.</summary>

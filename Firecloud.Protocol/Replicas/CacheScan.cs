@@ -52,7 +52,7 @@ internal sealed class CacheScan(CacheKeys caches, int shards)
         {
             var record = Read(store, key);
             valueBytes += record.Value?.Length ?? 0;
-            if (CacheKeys.IsEvictable(record))
+            if (CacheKeys.IsEvictable(key, record))
             {
                 batch.Add(new EvictionCandidate(key, record.VisibleVersion, GetBytes(key, record)));
                 wantedBytes -= batch[^1].Bytes;

@@ -303,6 +303,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.RangeResponse);
                 RangeCodec.Write(writer, m);
                 break;
+            case CachesFull m:
+                WriteHeader(MessageKind.CachesFull);
+                writer.WriteMember(m.From);
+                break;
             case ActivityReport m:
                 WriteHeader(MessageKind.ActivityReport);
                 NodeCodec.Write(writer, m);
@@ -455,6 +459,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),
             MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
             MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),
+            MessageKind.CachesFull => new CachesFull(reader.ReadMember()),
             MessageKind.ActivityReport => NodeCodec.ReadActivityReport(ref reader),
             MessageKind.CellRangeRequest => RangeCodec.ReadCellRequest(ref reader),
             MessageKind.CellRangeResponse => RangeCodec.ReadCellResponse(ref reader),

@@ -34,8 +34,9 @@ public sealed class CacheScanTests : IDisposable
         Put("cache:removed", expiresAt: 1, value: [2]);
         Put("cache:__MSFT_HCT__tag", expiresAt: 1);
         Put(Encoding.UTF8.GetString(LockNames.ToKey("\0db\03\0cache:lock"u8)), expiresAt: 1);
+        Put("cache:/search?q=__MSFT_HCT__", expiresAt: 1, new byte[1000]);
 
-        Assert.Empty(TakeBatch(long.MaxValue));
+        Assert.Equal(["cache:/search?q=__MSFT_HCT__"], TakeBatch(long.MaxValue));
     }
 
     [Fact]

@@ -31,6 +31,7 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
+            MessageKind.CachesFull => new CachesFull(Member()),
             MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool()),
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {

@@ -48,10 +48,13 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
             var unknown => ((Unknown<Entry?>)unknown).Message,
         };
 
-    private async Task<HealthCheckResult?> CheckWritesAsync() =>
-        client is FirecloudClient own && await CellProbes.FindWriteRefusalAsync(own.Operations).ConfigureAwait(false) is { } reason
-            ? HealthCheckResult.Degraded(reason)
+    private async Task<HealthCheckResult?> CheckWritesAsync()
+    {
+        var reason = client is FirecloudClient own
+            ? await CellProbes.FindWriteRefusalAsync(own.Operations).ConfigureAwait(false)
             : null;
+        return reason is null ? null : HealthCheckResult.Degraded(reason);
+    }
 
     private HealthCheckResult CheckWatches()
     {

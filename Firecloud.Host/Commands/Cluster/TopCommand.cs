@@ -32,6 +32,10 @@ internal static class TopCommand
                         if (isWatching && !isJson)
                             AnsiConsole.Clear();
                         Print(load, isJson);
+                        foreach (var node in survey.Nodes.Where(node => node.Status?.Load is null))
+                            Printer.PrintError(
+                                $"The load of {node.Node} is missing. The node does not respond, or hides it from this user."
+                            );
                         if (!isWatching)
                             break;
                         await Task.Delay(RefreshInterval, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -55,8 +59,10 @@ internal static class TopCommand
             ["slow request at (UTC)", "total ms", "run ms", "user", "client", "command", "key"],
             load.SlowRequests.Select(FormatRow)
         );
-        if (load.Keys.Count == 0)
-            Console.WriteLine("Keys and slow requests are shown only with the members' secret.");
+        if (load.Users.Count == 0)
+            Console.WriteLine("The nodes report no requests for the last five seconds.");
+        else if (load.Keys.Count == 0)
+            Console.WriteLine("The requests had no keys, or this user may not see them. The members' secret shows all keys.");
     }
 
     private static void PrintEntries(string title, IReadOnlyList<LoadEntry> entries) =>

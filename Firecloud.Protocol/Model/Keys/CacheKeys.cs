@@ -5,12 +5,12 @@ namespace Firecloud.Protocol.Model;
 /// <param name="databases">The databases that hold only caches.</param>
 internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
 {
+    // The size of a time, with the fields that Microsoft's Redis cache adds.
+    private const int MaxTagRemovalBytes = 96;
+
     public static CacheKeys None { get; } = new([], []);
 
     public bool IsEmpty => prefixes.Length + databases.Length == 0;
-
-    // HybridCache stores the time at which a tag was removed in such a key. Without it, the tag's entries would be valid again.
-    private static ReadOnlySpan<byte> TagMarker => "__MSFT_HCT__"u8;
 
     /// <summary>Returns true if a stored key belongs to a cache.</summary>
     public bool Contains(ReadOnlySpan<byte> key)
@@ -19,12 +19,16 @@ internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
         var isNamed = databases.Contains(DatabaseKeys.GetNumber(key));
         foreach (var prefix in prefixes)
             isNamed |= name.StartsWith(prefix);
-        return isNamed && !ReservedKeys.Contains(key) && name.IndexOf(TagMarker) < 0;
+        return isNamed && !ReservedKeys.Contains(key);
     }
 
     /// <summary>Returns true if the record of a key that belongs to a cache may be evicted.</summary>
-    public static bool IsEvictable(Record record) =>
-        record is { EffectiveExpiresAt: not 0, Lock: null } && !IsRemovalMarker(record);
+    public static bool IsEvictable(Key key, Record record) =>
+        record is { EffectiveExpiresAt: not 0, Lock: null } && !IsRemovalMarker(record) && !IsTagRemoval(key, record);
+
+    // HybridCache stores the time at which a tag was removed in such a key. Without it, the tag's entries would be valid again.
+    private static bool IsTagRemoval(Key key, Record record) =>
+        record.Value!.Length <= MaxTagRemovalBytes && key.Span.IndexOf("__MSFT_HCT__"u8) >= 0;
 
     // The hybrid cache of Firecloud.Extensions keeps this value, so that a factory that is still running cannot store its result.
     private static bool IsRemovalMarker(Record record) => record.Value is [2];

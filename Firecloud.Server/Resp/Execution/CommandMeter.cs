@@ -40,6 +40,7 @@ internal sealed class CommandMeter(LoadMonitor load)
             new ServedRequest(user.Name, call.Spec.LowerName, GetFirstKey(call), call.Session.RemoteEndPoint, duration)
             {
                 Database = call.Database,
+                IsGroup = call.Command is ExecCommand,
                 IsFailure = isFailure,
                 RunTime = call.RunTime,
                 Script = (call.Command as ScriptInvocation)?.Script.Hash,

@@ -16,7 +16,7 @@ namespace Firecloud.Server.Resp.Execution;
 /// </summary>
 internal sealed class StackExchangeRules
 {
-    /// <summary>The maximum number of requests for a check. The client ignores them while it waits for a node that is down.</summary>
+    /// <summary>The limit on the requests for a check, which the client ignores while it waits for a failed node.</summary>
     public const int MaxCheckRequests = 60;
 
     public static readonly TimeSpan CheckRequestInterval = TimeSpan.FromMilliseconds(250);

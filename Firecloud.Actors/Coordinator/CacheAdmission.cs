@@ -1,0 +1,26 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Actors.Coordinator;
+
+/// <summary>Refuses the writes of caches while the members that have space for them form no quorum.</summary>
+internal sealed class CacheAdmission
+{
+    // A member repeats its report more often than this.
+    private const int ReportLifetimeMs = 600;
+
+    private readonly long[] _fullUntilMs = new long[Votes.MaxMembers];
+
+    public void OnReport(CachesFull report, long nowMs) => _fullUntilMs[report.From] = nowMs + ReportLifetimeMs;
+
+    public bool MustRefuse(Votes votes, MemberSet usable, long nowMs)
+    {
+        var withSpace = usable;
+        foreach (var member in usable)
+        {
+            if (nowMs < _fullUntilMs[member])
+                withSpace = withSpace.Without(member);
+        }
+        return withSpace != usable && !votes.IsQuorum(withSpace);
+    }
+}
