@@ -33,7 +33,7 @@ internal sealed class BlockingStreamRead(CommandCall call, StreamReadOptions opt
             if (await TryReadAsync(queues, waiter, probesFirst: true) is { } response)
                 return response;
             if (isLast)
-                return StreamResponses.NullArray;
+                return StreamResponse.NullArray.WriteTo;
         }
     }
 

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
@@ -78,16 +78,16 @@ internal static class PendingEntryCommands
             var nowMs = call.GetNowMs();
             var idle = group.ScanPending(consumer, first, last, count).Where(entry => entry.GetIdleMs(nowMs) >= minIdleMs);
             StreamPendingEntry[] entries = [.. idle.Take(count)];
-            return entries.Select(entry => Row(entry.Id, entry.Consumer, entry.GetIdleMs(nowMs), entry.DeliveryCount));
+            return Sequence(entries, entry => Row(entry.Id, entry.Consumer, entry.GetIdleMs(nowMs), entry.DeliveryCount));
         });
     }
 
-    private static object?[] Summarize(ConsumerGroup group)
+    private static StreamResponse Summarize(ConsumerGroup group)
     {
         if (group.GetPendingBounds() is not [var first, var last])
-            return Row(0L, null, null, NullArray);
-        var owners = group.GetConsumers().Where(each => each.PendingCount > 0);
-        return Row(group.CountPending(), first, last, owners.Select(each => Row(each.Consumer.Name, $"{each.PendingCount}")));
+            return Row(0, Null, Null, NullArray);
+        var owners = Array.FindAll(group.GetConsumers(), each => each.PendingCount > 0);
+        return Row(group.CountPending(), first, last, Sequence(owners, each => Row(each.Consumer.Name, $"{each.PendingCount}")));
     }
 
     private static ResponseWriter Claim(CommandCall call)
@@ -145,18 +145,18 @@ internal static class PendingEntryCommands
         return RunOnGroup(arguments, name, group =>
         {
             var (cursor, claimed, deleted) = claim.ClaimNext(group, first, count, call.GetNowMs());
-            return Row(cursor, Describe(claim, claimed), deleted);
+            return Row(cursor, Describe(claim, claimed), Sequence(deleted, id => id));
         });
     }
 
     private static StreamClaim ReadClaim(StreamArguments arguments) =>
         new(arguments.ReadName(), arguments.ReadInteger($"ERR Invalid min-idle-time argument for {arguments.Call.Spec.Name}"));
 
-    private static object Describe(StreamClaim claim, List<StreamEntry> entries) =>
-        claim.ReturnsOnlyIds ? entries.ConvertAll(entry => entry.Id) : entries;
+    private static StreamResponse Describe(StreamClaim claim, List<StreamEntry> entries) =>
+        claim.ReturnsOnlyIds ? Sequence(entries, entry => entry.Id) : Sequence(entries, entry => entry);
 
-    private static ResponseWriter RunOnGroup(StreamArguments arguments, byte[] name, Func<ConsumerGroup, object> run) =>
+    private static ResponseWriter RunOnGroup(StreamArguments arguments, byte[] name, Func<ConsumerGroup, StreamResponse> run) =>
         arguments.Run(stream =>
-            stream.FindGroup(name) is { } group ? run(group) : Responses.Fail(StreamErrors.NoKeyOrGroup(arguments.Call[1], name))
+            stream.FindGroup(name) is { } group ? run(group) : Error(StreamErrors.NoKeyOrGroup(arguments.Call[1], name))
         );
 }

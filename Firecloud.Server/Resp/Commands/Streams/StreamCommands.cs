@@ -2,8 +2,7 @@ using Firecloud.Protocol.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
-using static Firecloud.Server.Resp.Execution.Responses;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
@@ -74,10 +73,10 @@ internal static class StreamCommands
         return arguments.Run(stream =>
         {
             if (!stream.Exists && !creates)
-                return null;
+                return Null;
             var last = stream.Metadata.LastId;
             if (last.Value >= highest.Value)
-                return Fail(last == StreamId.Max ? StreamErrors.IdsExhausted : StreamErrors.IdTooLow);
+                return Error(last == StreamId.Max ? StreamErrors.IdsExhausted : StreamErrors.IdTooLow);
             var preferred = lowest ?? new StreamId((ulong)call.GetNowMs(), 0);
             var id = new StreamId(UInt128.Max(preferred.Value, last.Value + 1));
             stream.Append(entry with { Id = id });
@@ -151,9 +150,9 @@ internal static class StreamCommands
         return arguments.RunIfExists(stream =>
         {
             if (id.Value < stream.LastEntryId.Value)
-                return Fail(StreamErrors.IdBelowEntry);
+                return Error(StreamErrors.IdBelowEntry);
             if (added < stream.Length)
-                return Fail(StreamErrors.AddedBelowLength);
+                return Error(StreamErrors.AddedBelowLength);
             var old = stream.Metadata;
             stream.SetMetadata(new(id, deleted == default ? old.MaxDeletedId : deleted, added ?? old.EntriesAdded));
             return Ok;

@@ -2,8 +2,7 @@ using Firecloud.Protocol.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
-using static Firecloud.Server.Resp.Execution.Responses;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
@@ -65,10 +64,10 @@ internal static class StreamGroupCommand
         return arguments.Run(stream =>
         {
             if (!stream.Exists && !createsStream)
-                return Fail(StreamErrors.NoStream);
+                return Error(StreamErrors.NoStream);
             var group = stream.FindGroup(name);
             if (isNew != (group is null))
-                return Fail(isNew ? StreamErrors.GroupExists : StreamErrors.NoGroup(arguments.Call[2], name));
+                return Error(isNew ? StreamErrors.GroupExists : StreamErrors.NoGroup(arguments.Call[2], name));
             var state = new StreamGroup(name, id ?? stream.Metadata.LastId, Math.Min(entriesRead, stream.Metadata.EntriesAdded));
             if (group is null)
                 stream.AddGroup(state);
@@ -86,7 +85,7 @@ internal static class StreamGroupCommand
 
     private static ResponseWriter RunOnGroup(StreamArguments arguments, byte[] name, Func<ConsumerGroup, long> run) =>
         arguments.RunIfExists(
-            stream => stream.FindGroup(name) is { } group ? run(group) : Fail(StreamErrors.NoGroup(arguments.Call[2], name)),
+            stream => stream.FindGroup(name) is { } group ? run(group) : Error(StreamErrors.NoGroup(arguments.Call[2], name)),
             StreamErrors.NoStream
         );
 }

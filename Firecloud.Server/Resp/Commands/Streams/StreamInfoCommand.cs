@@ -2,7 +2,7 @@ using Firecloud.Protocol.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Collections.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
@@ -34,12 +34,12 @@ internal static class StreamInfoCommand
     {
         var arguments = new StreamArguments(call, 3);
         if (call.Count == 3 && call.Is(1, "GROUPS"))
-            return arguments.RunIfExists(stream => Array.ConvertAll(stream.GetGroups(), DescribeGroup));
+            return arguments.RunIfExists(stream => Row(Array.ConvertAll(stream.GetGroups(), DescribeGroup)));
         if (call.Count == 4 && call.Is(1, "CONSUMERS"))
             return arguments.RunIfExists(stream =>
                 stream.FindGroup(call[3]) is { } group
                     ? DescribeConsumers(group, call.GetNowMs())
-                    : Responses.Fail(StreamErrors.NoGroup(call[2], call[3]))
+                    : Error(StreamErrors.NoGroup(call[2], call[3]))
             );
         if (call.Count < 3 || !call.Is(1, "STREAM"))
             return Subcommands.HandleUnmatched(call);
@@ -52,7 +52,7 @@ internal static class StreamInfoCommand
         );
     }
 
-    private static (object, object?)[] GetCommonFields(StreamTree stream) =>
+    private static (StreamResponse, StreamResponse)[] GetCommonFields(StreamTree stream) =>
         [
             ("length", stream.Length),
             ("radix-tree-keys", stream.Tree.Root!.PageCount),
@@ -63,29 +63,29 @@ internal static class StreamInfoCommand
             ("recorded-first-entry-id", stream.FirstEntryId),
         ];
 
-    private static object Describe(StreamTree stream) =>
+    private static StreamResponse Describe(StreamTree stream) =>
         Map([
             .. GetCommonFields(stream),
             ("groups", stream.CountGroups()),
-            ("first-entry", stream.GetRange(default, StreamId.Max, 1) is [var first] ? first : null),
-            ("last-entry", stream.GetRange(default, StreamId.Max, 1, isDescending: true) is [var last] ? last : null),
+            ("first-entry", stream.GetRange(default, StreamId.Max, 1) is [var first] ? first : Null),
+            ("last-entry", stream.GetRange(default, StreamId.Max, 1, isDescending: true) is [var last] ? last : Null),
         ]);
 
-    private static object DescribeInFull(StreamTree stream, long count) =>
+    private static StreamResponse DescribeInFull(StreamTree stream, long count) =>
         Map([
             .. GetCommonFields(stream),
             ("entries", stream.GetRange(default, StreamId.Max, count)),
-            ("groups", Array.ConvertAll(stream.GetGroups(), group => DescribeInFull(group, count))),
+            ("groups", Row(Array.ConvertAll(stream.GetGroups(), group => DescribeInFull(group, count)))),
         ]);
 
-    private static (object, object?)[] GetProgress(ConsumerGroup group) =>
+    private static (StreamResponse, StreamResponse)[] GetProgress(ConsumerGroup group) =>
         [
             ("last-delivered-id", group.State.LastId),
-            ("entries-read", group.State.EntriesRead == StreamGroup.UnknownCount ? null : group.State.EntriesRead),
-            ("lag", new StreamCounter(group.Stream).GetLag(group.State)),
+            ("entries-read", group.State.EntriesRead == StreamGroup.UnknownCount ? Null : group.State.EntriesRead),
+            ("lag", new StreamCounter(group.Stream).GetLag(group.State) is { } lag ? lag : Null),
         ];
 
-    private static object DescribeGroup(ConsumerGroup group) =>
+    private static StreamResponse DescribeGroup(ConsumerGroup group) =>
         Map([
             ("name", group.State.Name),
             ("consumers", group.CountConsumers()),
@@ -93,41 +93,33 @@ internal static class StreamInfoCommand
             .. GetProgress(group),
         ]);
 
-    private static object DescribeInFull(ConsumerGroup group, long count)
+    private static StreamResponse DescribeInFull(ConsumerGroup group, long count)
     {
         var consumers = Array.ConvertAll(group.GetConsumers(), each =>
             Map(
                 ("name", each.Consumer.Name),
                 ("seen-time", each.Consumer.SeenAtMs),
                 ("pel-count", each.PendingCount),
-                (
-                    "pending",
-                    GetPending(each.Consumer.Name).Select(entry => Row(entry.Id, entry.DeliveredAtMs, entry.DeliveryCount))
-                )
+                ("pending", Sequence(GetPending(each.Consumer.Name), e => Row(e.Id, e.DeliveredAtMs, e.DeliveryCount)))
             )
         );
         return Map([
             ("name", group.State.Name),
             .. GetProgress(group),
             ("pel-count", group.CountPending()),
-            (
-                "pending",
-                GetPending(null).Select(entry => Row(entry.Id, entry.Consumer, entry.DeliveredAtMs, entry.DeliveryCount))
-            ),
-            ("consumers", consumers),
+            ("pending", Sequence(GetPending(null), e => Row(e.Id, e.Consumer, e.DeliveredAtMs, e.DeliveryCount))),
+            ("consumers", Row(consumers)),
         ]);
 
         StreamPendingEntry[] GetPending(byte[]? consumer) => group.GetPending(consumer, default, StreamId.Max, count);
     }
 
-    private static IEnumerable<object> DescribeConsumers(ConsumerGroup group, long nowMs) =>
-        group
-            .GetConsumers()
-            .Select(each =>
-                Map(
-                    ("name", each.Consumer.Name),
-                    ("pending", each.PendingCount),
-                    ("idle", Math.Max(0, nowMs - each.Consumer.SeenAtMs))
-                )
-            );
+    private static StreamResponse DescribeConsumers(ConsumerGroup group, long nowMs) =>
+        Sequence(group.GetConsumers(), each =>
+            Map(
+                ("name", each.Consumer.Name),
+                ("pending", each.PendingCount),
+                ("idle", Math.Max(0, nowMs - each.Consumer.SeenAtMs))
+            )
+        );
 }

@@ -5,7 +5,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
-/// <summary>Runs the functions of stream commands, which return results for <see cref="StreamResponses"/>.</summary>
+/// <summary>Runs the functions of stream commands.</summary>
 internal static class StreamOperations
 {
     /// <summary>Returns the cluster time. Call it inside an operation, which can run long after it was planned.</summary>
@@ -23,16 +23,16 @@ internal static class StreamOperations
         });
 
     /// <summary>Applies a function to the command's stream, unless the arguments are invalid.</summary>
-    public static ResponseWriter Run(this StreamArguments arguments, Func<StreamTree, object?> run)
+    public static ResponseWriter Run(this StreamArguments arguments, Func<StreamTree, StreamResponse> run)
     {
         if (arguments.Error is { } error)
             return Responses.Fail(error);
         var call = arguments.Call;
-        object? result = null;
-        call.ReleaseElements = () => result = null;
+        var result = StreamResponse.Null;
+        call.ReleaseElements = () => result = StreamResponse.Null;
         var operation = call.Spec.Flags.HasFlag(CommandFlags.Write) ? CreateEdit(Apply) : CreateRead(Apply);
         var request = call.Submit(call[call.Spec.Keys.First], operation);
-        return Responses.RespondTo(request, (writer, _) => StreamResponses.Write(writer, result));
+        return Responses.RespondTo(request, (writer, _) => result.WriteTo(writer));
 
         void Apply(StreamTree stream) => result = run(stream);
     }
@@ -40,7 +40,7 @@ internal static class StreamOperations
     /// <summary>Applies a function to the command's stream, or responds with the given error if it does not exist.</summary>
     public static ResponseWriter RunIfExists(
         this StreamArguments arguments,
-        Func<StreamTree, object?> run,
+        Func<StreamTree, StreamResponse> run,
         string error = "ERR no such key"
-    ) => arguments.Run(stream => stream.Exists ? run(stream) : Responses.Fail(error));
+    ) => arguments.Run(stream => stream.Exists ? run(stream) : StreamResponse.Error(error));
 }

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Streams.StreamOperations;
-using static Firecloud.Server.Resp.Commands.Streams.StreamResponses;
+using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
@@ -162,18 +162,15 @@ internal sealed class StreamRead(StreamReadOptions options)
 
     private void Respond(RespWriter writer, string? error, StreamEntry[]?[] results)
     {
-        var streams = options
-            .Sources.Zip(results, (source, entries) => (Key: (object)source.Key, Entries: (object?)entries))
-            .Where(stream => stream.Entries is not null)
-            .ToArray();
+        (StreamResponse Key, StreamResponse Entries)[] streams =
+        [
+            .. options.Sources.Zip(results).Where(each => each.Second is not null).Select(each => (each.First.Key, each.Second!)),
+        ];
         if (error is not null)
             writer.Error(error);
         else if (streams.Length == 0)
             writer.NullArray();
         else
-            Write(
-                writer,
-                writer.Protocol == 3 ? Map(streams) : Array.ConvertAll(streams, stream => Row(stream.Key, stream.Entries))
-            );
+            (writer.Protocol == 3 ? Map(streams) : Sequence(streams, each => Row(each.Key, each.Entries))).WriteTo(writer);
     }
 }
