@@ -39,8 +39,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
     internal Action<Key, Record, RecordMetadata>? OnAccepted { get; init; }
 
-    /// <summary>Gets the marks of the commit log, or null if the cell has no log.</summary>
-    internal LogMarks? Marks { get; init; }
+    /// <summary>Gets the marks of the commit log.</summary>
+    internal required LogMarks Marks { get; init; }
 
     /// <summary>Gets the callback that is invoked for each purged key.</summary>
     internal Action<Key>? OnPurged { get; init; }
@@ -108,7 +108,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             else
                 items.Add(Handle(item));
         }
-        return new ReplicaResponse(self, epoch, request.Boot, store.CrashVector, items) { GapNumber = Marks?.GapNumber ?? 0 };
+        return new ReplicaResponse(self, epoch, request.Boot, store.CrashVector, items) { GapNumber = Marks.GapNumber };
     }
 
     /// <summary>Registers a recovering member's new incarnation. The response must wait for the next sync.</summary>
@@ -179,7 +179,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     {
         var stored = store.Get(item.Shard, item.Key);
         // A mark in a sealed shard stems from an outdated log slot, and a pull has no owner to turn to.
-        if (Marks?.IsMarked(item.Key, stored.Record) == true && Placement?.GetRole(item.Shard) != ShardRole.Exporting)
+        if (Marks.IsMarked(item.Key, stored.Record) && Placement?.GetRole(item.Shard) != ShardRole.Exporting)
             return new ReplicaResponseItem(ReplicaStatus.Marked, item.CallId);
         var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes && Placement?.GetRole(item.Shard) != ShardRole.Exporting;
         return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);

@@ -40,16 +40,16 @@ internal static class RangePageServer
     /// <param name="self">The replica's member index.</param>
     /// <param name="request">The request, which specifies the interval and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
-    /// <param name="rules">The protocol's safety rules, or null for the standard rules.</param>
-    /// <param name="marks">The marks of the commit log, or null if the cell has no log.</param>
+    /// <param name="rules">The protocol's safety rules.</param>
+    /// <param name="marks">The marks of the commit log.</param>
     public static RangePage ReadPage(
         IRecordStore store,
         Configuration configuration,
         int self,
         RangePageRequest request,
         int maxBytes,
-        Rules? rules = null,
-        LogMarks? marks = null
+        Rules rules,
+        LogMarks marks
     )
     {
         maxBytes = request.Reader == PageReader.Client ? Math.Min(maxBytes, MaxPageBytes) : GetBulkPageBytes(maxBytes);
@@ -65,7 +65,7 @@ internal static class RangePageServer
             ? ReadLeaves(store, request.Interval, configuration.Shards)
             : store.GetRange(request.Interval, request.IsReverse, maxRecords + 1);
         var order = new RangeOrder(request.IsReverse, request.InLeafOrder, configuration.Shards);
-        foreach (var (key, stored) in marks?.AddTo(records, request.Interval, order) ?? records)
+        foreach (var (key, stored) in marks.AddTo(records, request.Interval, order))
         {
             var pageBytes = keyBytes + (request.Content == RangePageContent.Keys ? 0 : valueBytes);
             hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
@@ -74,16 +74,14 @@ internal static class RangePageServer
             // Most pages are either very short or full, so once a page is no longer short, allocate the full capacity.
             if (entries.Count == ShortPageEntries)
                 entries.Capacity = maxRecords;
-            entries.Add(
-                CreateEntry(key, stored, request.Content == RangePageContent.Values, configuration, rules ?? Rules.Protocol)
-            );
+            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values, configuration, rules));
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
         }
         return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
-            Totals = store.Totals with { Locked = store.Totals.Locked + (marks?.Count ?? 0) },
-            GapNumber = marks?.GapNumber ?? 0,
+            Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
+            GapNumber = marks.GapNumber,
         };
     }
 

@@ -10,7 +10,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
@@ -153,9 +152,7 @@ public sealed class RecordRoundTripTests : IDisposable
         var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, replicas.Configuration.Shards);
         var round = new RangeRound(read.CreatePageRequest(0, 0), replicas.Configuration, Rules.Protocol);
         foreach (var (member, store) in replicas.Stores.Index())
-            round.Add(
-                RoundTripThroughCodec(RangePageServer.ReadPage(store, replicas.Configuration, member, round.Request, 4096))
-            );
+            round.Add(RoundTripThroughCodec(Make.Page(store, replicas.Configuration, member, round.Request, 4096)));
         Assert.Empty(read.OnMerged(round, round.Merge(), Rules.Protocol, wallMs: 0));
         read.CompleteRound();
         return BackupRecord.From(Assert.Single(RoundTripThroughCodec(read.CreateResponse()).Entries));

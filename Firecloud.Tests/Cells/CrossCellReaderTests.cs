@@ -3,7 +3,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
@@ -359,8 +358,7 @@ public sealed class CrossCellReaderTests
         var requests = _readers[cell].PageRequests.ToArray();
         _readers[cell].PageRequests.Clear();
         foreach (var (_, request) in requests)
-            _readers[cell]
-                .OnPage(RangePageServer.ReadPage(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
+            _readers[cell].OnPage(Make.Page(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
     }
 
     private void DeliverRequests()

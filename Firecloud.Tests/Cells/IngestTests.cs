@@ -265,7 +265,7 @@ public sealed class IngestTests
         while (copy.PageRequests is [var (member, request), ..])
         {
             copy.PageRequests.RemoveAt(0);
-            copy.OnPage(RangePageServer.ReadPage(_store, record.Configuration, member, request, 96 << 10));
+            copy.OnPage(Make.Page(_store, record.Configuration, member, request, 96 << 10));
         }
     }
 }

@@ -93,7 +93,7 @@ public sealed class MoveProgressTests
         var request = new CellRangeRequest(1, new(KeyInterval.All, int.MaxValue, 5000), [KeyInterval.All], "user", 1 << 20);
         reader.OnCellRequest(request, new ReplyTarget("node"), new Flow("user"), 0);
         foreach (var (member, page) in reader.PageRequests.ToArray())
-            reader.OnPage(RangePageServer.ReadPage(stores[member], Source, member, page, 1 << 20), 0, 0);
+            reader.OnPage(Make.Page(stores[member], Source, member, page, 1 << 20), 0, 0);
 
         reader.Gets.ForEach(get => reader.OnGetCompleted(get, new(ResultKind.Done) { Value = [1] }, 0));
         reader.OnTick(5000, 0);

@@ -2,7 +2,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -71,9 +70,7 @@ internal sealed class RangeHarness
     {
         RangePage[] pages =
         [
-            .. Reader.PageRequests.Select(r =>
-                RangePageServer.ReadPage(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)
-            ),
+            .. Reader.PageRequests.Select(r => Make.Page(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)),
         ];
         Reader.PageRequests.Clear();
         RecordsRead += pages.Sum(page => page.Entries.Count);

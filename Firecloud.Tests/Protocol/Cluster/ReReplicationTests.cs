@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Storage;
@@ -235,12 +234,7 @@ public class ReReplicationTests
             var requests = reReplication.PageRequests.ToArray();
             reReplication.PageRequests.Clear();
             foreach (var (member, request) in requests)
-                reReplication.OnPage(
-                    RangePageServer.ReadPage(_stores[member], ThreeMembers, member, request, 1 << 20) with
-                    {
-                        Epoch = epoch,
-                    }
-                );
+                reReplication.OnPage(Make.Page(_stores[member], ThreeMembers, member, request, 1 << 20) with { Epoch = epoch });
         }
     }
 

@@ -280,7 +280,8 @@ public sealed class CommitLogTests
             1,
             request,
             1 << 20,
-            marks: _replicas.Acceptors[1].Marks
+            Rules.Protocol,
+            _replicas.Acceptors[1].Marks
         );
 
         Assert.Contains(page.Entries, entry => entry.Key == absent && entry is { IsUnaccepted: true, IsTombstone: false });
@@ -312,7 +313,7 @@ public sealed class CommitLogTests
         marks.Load();
 
         Assert.True(marks.IsMarked(A, _replicas.Stores[1].Get(1, A).Record));
-        Assert.NotEqual(_replicas.Acceptors[1].Marks!.GapNumber, marks.GapNumber);
+        Assert.NotEqual(_replicas.Acceptors[1].Marks.GapNumber, marks.GapNumber);
         Assert.Null(marks.TakeOverdue(0));
         Assert.True(LogSlots.Contains(marks.TakeOverdue(LogMarks.ReportAfterMs)!.Value));
     }

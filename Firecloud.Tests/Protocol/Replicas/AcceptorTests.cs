@@ -15,7 +15,7 @@ public class AcceptorTests
     private readonly MemoryRecordStore _store = new(shards: 2, members: 4);
     private readonly Acceptor _acceptor;
 
-    public AcceptorTests() => _acceptor = new Acceptor(_store, self: 2, epoch: 1);
+    public AcceptorTests() => _acceptor = new Acceptor(_store, self: 2, epoch: 1) { Marks = Make.Marks(_store) };
 
     [Theory]
     [InlineData(ReplicaOperation.Prepare)]
@@ -74,7 +74,9 @@ public class AcceptorTests
             Make.Key,
             Make.BlindWriteRecord(Make.Version(4, 1), "v")
         );
-        var response = new Acceptor(store, 2, 1).Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
+        var response = new Acceptor(store, 2, 1) { Marks = Make.Marks(store) }
+            .Handle(new ReplicaRequest(0, 1, 1, [item]))!
+            .Items.Single();
         Assert.Equal((ReplicaStatus.Refused, Make.Ballot(5)), (response.Status, response.Promised));
     }
 

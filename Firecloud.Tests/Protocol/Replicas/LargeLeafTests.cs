@@ -119,7 +119,7 @@ public class LargeLeafTests
         _group.Stores[0].StoreRecord(0, key, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), false));
         var interval = LeafOrder.GetInterval(key.Leaf, key.Leaf + 1) with { Start = LeafOrder.GetPosition(key, 1) };
         var request = new RangePageRequest(0, 1, interval, false, 10, RangePageContent.Keys) { InLeafOrder = true };
-        var page = RangePageServer.ReadPage(store.Proxy, Make.Configuration(), 0, request, 48 << 10);
+        var page = Make.Page(store.Proxy, Make.Configuration(), 0, request, 48 << 10);
         Assert.Equal((key, 0), (Assert.Single(page.Entries).Key, store.ListedKeys));
     }
 }

@@ -374,9 +374,7 @@ public class RecoveryTests
         ulong GetNonce(int pageRecords)
         {
             var limited = request with { MaxRecords = pageRecords };
-            return request
-                .GetFollowing(RangePageServer.ReadPage(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!
-                .Nonce;
+            return request.GetFollowing(Make.Page(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!.Nonce;
         }
     }
 

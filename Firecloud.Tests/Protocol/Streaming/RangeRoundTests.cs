@@ -3,7 +3,6 @@
 using CsCheck;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Simulator.Mutation;
@@ -230,7 +229,7 @@ public class RangeRoundTests
             StoreRecord(key, Make.BlindWriteRecord(version, value), true, members);
 
         public RangePage Read(int member, int size) =>
-            RangePageServer.ReadPage(Replicas.Stores[member], Replicas.Configuration, member, _round!.Request, size);
+            Make.Page(Replicas.Stores[member], Replicas.Configuration, member, _round!.Request, size);
 
         // The last member's page completes the round and starts the next one.
         public void DeliverPage(int member, int size = 1000)

@@ -3,6 +3,7 @@ using System.Text;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.TestSupport.Data;
@@ -34,6 +35,27 @@ internal static class Make
     public static string? Text(byte[]? bytes) => bytes is null ? null : Encoding.UTF8.GetString(bytes);
 
     public static Operation Put(string value) => Operation.Put(Bytes(value));
+
+    /// <summary>Returns the marks of a replica whose commit log is empty.</summary>
+    public static LogMarks Marks(IRecordStore store, int shards = 1) => new(store, shards, new Random(0));
+
+    /// <summary>Reads a page from a replica whose commit log is empty.</summary>
+    public static RangePage Page(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        RangePageRequest request,
+        int maxBytes
+    ) =>
+        RangePageServer.ReadPage(
+            store,
+            configuration,
+            self,
+            request,
+            maxBytes,
+            Rules.Protocol,
+            Marks(store, configuration.Shards)
+        );
 
     /// <summary>Stores a record and raises the shard's promised ballot to the record's ballot, as a replica does.</summary>
     public static void StoreRecord(this IRecordStore store, int shard, Key key, StoredRecord stored)
