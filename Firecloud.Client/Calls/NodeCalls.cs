@@ -1,3 +1,4 @@
+using Akka.Actor;
 using Firecloud.Client.Connections;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
@@ -159,8 +160,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     public async Task<string> ResolveAsync(string node, TimeSpan timeout, CancellationToken cancellationToken) =>
         (await ResolveAsync(node, new StatusRequest(), timeout, cancellationToken).ConfigureAwait(false)).Address;
 
-    // Resolves an alias or forwarded port to the node's own address. Then waits until that address is verified as part of the
-    // client's cluster, or another member can forward the message.
+    // Waits until the node's own address is verified as part of the client's cluster, or another member can forward the message.
     private async Task<(string Address, Membership Membership)> ResolveAsync(
         string node,
         object message,
@@ -175,35 +175,39 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         try
         {
             var system = await connection.SystemTask.WaitAsync(deadline.Token).ConfigureAwait(false);
-            var peers = PeerDirectory.For(system);
-            for (; ; await Task.Delay(DiscoveryRetryDelay, deadline.Token).ConfigureAwait(false))
+            while (true)
             {
-                var name = address.ToString();
-                if (!connection.Membership.IsMember(name))
-                {
-                    // With port forwarding, probe only seeds. Any other address may belong to a member that is not yet known.
-                    if (peers.HasForwardedPeers && !connection.Seeds.Any(address.HasSameAddress))
-                        continue;
-                    var found = await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false);
-                    // Leave the client's worker thread, which must not run the caller's code.
-                    await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-                    if (found is null)
-                        continue;
-                    name = found.ToString();
-                }
+                var name = await FindOwnAddressAsync(system, address, deadline.Token).ConfigureAwait(false);
                 var membership = connection.Membership;
                 // With port forwarding, send only status requests until the client has determined which cluster it belongs to.
-                if (peers.HasForwardedPeers && membership.Limits is null && message is not StatusRequest)
-                    continue;
-                if (!membership.Unverified.Contains(name) || ShouldForward(message, name, membership))
-                    return (name, membership);
-                reason = " The request was not sent, because no node of the client's cluster has responded at that address.";
+                var isClusterUnknown = PeerDirectory.For(system).HasForwardedPeers && membership.Limits is null;
+                if (name is not null && (!isClusterUnknown || message is StatusRequest))
+                {
+                    if (!membership.Unverified.Contains(name) || ShouldForward(message, name, membership))
+                        return (name, membership);
+                    reason = " The request was not sent, because no node of the client's cluster has responded at that address.";
+                }
+                await Task.Delay(DiscoveryRetryDelay, deadline.Token).ConfigureAwait(false);
             }
         }
         catch (OperationCanceledException e) when (deadline.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
             throw new FirecloudRefusedException(DescribeTimeout(node, timeout) + reason, e);
         }
+    }
+
+    // Resolves an alias or forwarded port to the node's own address, or returns null if that is not possible yet.
+    private async Task<string?> FindOwnAddressAsync(ActorSystem system, Member address, CancellationToken cancellationToken)
+    {
+        if (connection.Membership.IsMember(address.ToString()))
+            return address.ToString();
+        // With port forwarding, probe only seeds. Any other address may belong to a member that is not yet known.
+        if (PeerDirectory.For(system).HasForwardedPeers && !connection.Seeds.Any(address.HasSameAddress))
+            return null;
+        var found = await SeedNodes.DiscoverAsync(system, address).WaitAsync(cancellationToken).ConfigureAwait(false);
+        // Leave the client's worker thread, which must not run the caller's code.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        return found?.ToString();
     }
 
     private static bool ShouldForward(object message, string node, Membership membership) =>
