@@ -54,7 +54,7 @@ internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queri
         // Read the cluster map again, in case an operator paused the balancer while the statuses were being fetched.
         var survey = new BalancerSurvey(Merge(getMap()), inventory, statuses);
         _history.Observe(survey, TimeProvider.System.MonotonicMs());
-        var plan = Balancer.Plan(survey, _history);
+        var plan = new Balancer(survey, _history).Plan();
         Report(plan.Decision);
         var commands = plan.Actions.Select(action =>
             queries.ExecuteAsync(

@@ -18,7 +18,7 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
     private const int PromiseMs = 60_000;
 
     private readonly Dictionary<string, long> _promisedMs = new(StringComparer.Ordinal);
-    private readonly Dictionary<int, (long TimeMs, string? Refusal)> _lastActivity = [];
+    private readonly Dictionary<int, (long TimeMs, Obstacle? Refusal)> _lastActivity = [];
     private Dictionary<(int Cell, Member Member), long> _missingSinceMs = [];
     private long _nowMs;
 
@@ -45,7 +45,7 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
         var isRefused = reply is { Done: false, IsUnknown: false };
         if (!isRefused && action.Command is MemberRequest { Command: MembershipCommand.Replace } request)
             _promisedMs[request.Address] = _nowMs;
-        var refusal = $"The balancer could not {action.Description}. {reply?.Message ?? "The cell did not respond."}";
+        var refusal = new Obstacle(ObstacleKind.CommandFailed, action.Cell, BalancerReport.DescribeFailure(action, reply));
         _lastActivity[action.Cell] = (_nowMs, reply is { Done: true } ? null : refusal);
     }
 
@@ -62,5 +62,5 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
     public bool IsResting(int cell) => _lastActivity.TryGetValue(cell, out var last) && _nowMs - last.TimeMs < moveIntervalMs;
 
     /// <summary>Returns why a recent command to a cell has failed, or null if the next command may be sent.</summary>
-    public string? GetRefusal(int cell) => IsResting(cell) ? _lastActivity[cell].Refusal : null;
+    public Obstacle? GetRefusal(int cell) => IsResting(cell) ? _lastActivity[cell].Refusal : null;
 }

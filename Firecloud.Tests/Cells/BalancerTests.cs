@@ -248,7 +248,7 @@ public sealed class BalancerTests
     {
         var survey = Survey();
         _history.Observe(survey, _nowMs += afterMs);
-        return Balancer.Plan(survey, _history);
+        return new Balancer(survey, _history).Plan();
     }
 
     private BalancerSurvey Survey()
