@@ -1,4 +1,5 @@
 using Firecloud.Client.Connections;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -35,7 +36,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             () => connection.Store.Cells?.Placement.Map
         )
         {
-            Pages = new PageCache(PageCacheBytes),
+            Pages = new ClockCache<PageAddress, TreeNode>(PageCacheBytes),
         };
 
     /// <summary>Gets the flow of the application's own transactions.</summary>

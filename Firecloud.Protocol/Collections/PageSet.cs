@@ -7,9 +7,9 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>
 /// Tracks the B+-tree pages that a sequence of operations has read or still needs, and limits the operations' memory and work.
 /// </summary>
-/// <param name="cache">The shared cache, or null.</param>
+/// <param name="cache">The shared cache, or null. Pages never change, so it needs no invalidation.</param>
 /// <param name="limits">The size limits of the cluster.</param>
-internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
+internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits limits)
 {
     /// <summary>The maximum number of B+-tree pages that are read or written in one batch.</summary>
     public const int MaxPagesPerRound = 256;
@@ -201,7 +201,7 @@ internal sealed class PageSet(IPageCache? cache, SizeLimits limits)
             if (Bytes > limits.MaxTreeReadBytes)
                 return CreateReadRefusal(page.Address.Collection);
             page.Node = TreeNode.Decode(page.Child, value);
-            cache?.Add(page.Address, page.Node);
+            page.Address.AddTo(cache, page.Node);
             return null;
         }
         catch (MalformedBytesException e)

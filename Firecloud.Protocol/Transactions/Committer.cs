@@ -102,6 +102,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
             Result = OperationResult.Applied;
             yield break;
         }
+        // The exact size is known only in TryProposeToLog. This lower bound avoids writing pages for a commit that cannot fit.
         if (attempt.Mode == CommitMode.Log && attempt.Keys.Sum(GetValueBytes) > context.Limits.MaxLoggedBytes)
         {
             attempt.OnTooLargeForLog();

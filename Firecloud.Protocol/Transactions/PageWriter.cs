@@ -53,7 +53,7 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
                 if (result.Kind == ResultKind.Unknown)
                     _pages.Enqueue(page);
                 else if (attempt.HasSucceeded(result, page.Address.Collection))
-                    context.Pages?.Add(page.Address, TreeNode.Decode(page.Value, page.Height));
+                    page.Address.AddTo(context.Pages, TreeNode.Decode(page.Value, page.Height));
             }
         }
         if (_pages.Count > 0)

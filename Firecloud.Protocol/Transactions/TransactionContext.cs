@@ -55,7 +55,7 @@ internal sealed class TransactionContext(
     public CommitMode PreferredMode { get; init; } = CommitMode.Log;
 
     /// <summary>Gets the cache of B-tree pages, or null if there is none.</summary>
-    public IPageCache? Pages { get; init; }
+    public ICache<PageAddress, TreeNode>? Pages { get; init; }
 
     /// <summary>Gets the source of guesses for undeclared keys, or null if such keys are guessed to be absent.</summary>
     public GuessCache? Guesses { get; init; }

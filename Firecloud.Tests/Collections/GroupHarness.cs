@@ -14,7 +14,7 @@ internal sealed class GroupHarness
 
     private ulong _sequence;
 
-    public GroupHarness(int maxValueBytes, IPageCache? cache = null, ClusterMap? map = null)
+    public GroupHarness(int maxValueBytes, ICache<PageAddress, TreeNode>? cache = null, ClusterMap? map = null)
     {
         var (random, limits) = (new Random(1), new SizeLimits(100, maxValueBytes));
         map ??= Make.Map(4);

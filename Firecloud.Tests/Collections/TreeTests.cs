@@ -37,7 +37,10 @@ public sealed class TreeTests
     [Trait("Category", "Extended")]
     public void Sorted_set_behaves_the_same_as_a_B_tree_and_as_a_single_value(int scoreCount)
     {
-        var (random, store) = (new Random(scoreCount), new GroupHarness(SmallValueBytes, new PageCache(20_000)));
+        var (random, store) = (
+            new Random(scoreCount),
+            new GroupHarness(SmallValueBytes, new ClockCache<PageAddress, TreeNode>(20_000))
+        );
         byte[]? flat = null;
         for (var step = 0; step < 500; step++)
         {

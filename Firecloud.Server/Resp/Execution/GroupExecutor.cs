@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
@@ -29,7 +30,9 @@ internal sealed class GroupExecutor(ServerContext server)
         () => server.Node.Cells.Placement.Map
     )
     {
-        Pages = new PageCache(AvailableMemory.GetFraction(BasePageCacheBytes * AvailableMemory.CacheScale, divisor: 32)),
+        Pages = new ClockCache<PageAddress, TreeNode>(
+            AvailableMemory.GetFraction(BasePageCacheBytes * AvailableMemory.CacheScale, divisor: 32)
+        ),
         Guesses = new(new ClockCache<Key, Record>(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256))),
         GetGrowthBudgetBytes = () => server.Node.Counters.GrowthBudgetBytes,
     };

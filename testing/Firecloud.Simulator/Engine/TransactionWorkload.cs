@@ -1,4 +1,5 @@
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
@@ -234,7 +235,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
             PreferredMode = simulation.Options.PreferredMode,
             // The caches are unbounded, because their eviction order depends on hash codes and would make runs nondeterministic.
-            Pages = Trees is { Options.CachesPages: true } ? new PageCache(long.MaxValue) : null,
+            Pages = Trees is { Options.CachesPages: true } ? new ClockCache<PageAddress, TreeNode>(long.MaxValue) : null,
             Guesses = new(new ClockCache<Key, Record>(long.MaxValue)),
             GetGrowthBudgetBytes = () => (endpoint as SimNode)?.Coordinator?.GrowthBudgetBytes ?? long.MaxValue,
         };
