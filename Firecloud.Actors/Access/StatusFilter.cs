@@ -46,7 +46,7 @@ internal static class StatusFilter
             Operations = [],
             Load = null,
             RefusedCommands = [],
-            Streams = [.. status.Streams.Select(stream => stream with { RecordsPerSecond = 0 })],
+            Transfers = [.. status.Transfers.Select(transfer => transfer with { RecordsPerSecond = 0 })],
             Store = status.Store is { } store ? RemoveSize(store) : null,
         };
 

@@ -20,8 +20,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
 
     private readonly ActorSystem _system = system;
     private readonly CellHealthLog _cellLog = new(Logging.GetLogger(system, "cells"));
-    private readonly StreamMonitor _replicaStream = new();
-    private readonly StreamMonitor _changeStream = new();
+    private readonly TransferMonitor _replicaTransfer = new();
+    private readonly TransferMonitor _changeTransfer = new();
     private readonly long _startedMs = node.Time.MonotonicMs();
     private NodeContext _node = node;
     private MembershipViewChanged? _membershipView;
@@ -47,9 +47,9 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             _membershipView?.State == NodeState.Recovering
                 ? ("recovery", counters.RecordsRecovered)
                 : ("repair", counters.Records);
-        _replicaStream.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
+        _replicaTransfer.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
         var change = changes.IsInProgress ? "re-replication" : "move";
-        _changeStream.Update(nowMs, change, changes.CopyProgress ?? double.NaN, counters.Records);
+        _changeTransfer.Update(nowMs, change, changes.CopyProgress ?? double.NaN, counters.Records);
     }
 
     public NodeStatus BuildStatus(TransportStatistics? transport)
@@ -77,7 +77,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             Revision = _node.Record.Revision,
             Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
             Change = changes.Progress,
-            Streams = [.. new[] { _replicaStream.Status, _changeStream.Status }.OfType<StreamStatus>()],
+            Transfers = [.. new[] { _replicaTransfer.Status, _changeTransfer.Status }.OfType<TransferStatus>()],
             ScaleOut = BuildScaleOutStatus(),
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.CountVotes(usable),

@@ -1,4 +1,6 @@
 // This file defines the events that a node publishes on the EventStream of its actor system. See docs/guides/node-events.md.
+using System.Diagnostics.CodeAnalysis;
+
 namespace Firecloud.Actors.Node;
 
 /// <summary>A change in the local node's view of the cluster, published on the EventStream of the node's ActorSystem.</summary>
@@ -45,6 +47,7 @@ public sealed record VotingStateChanged(VotingState State) : INodeEvent;
 /// A previous owner does not learn immediately that it has been replaced, so two nodes may report the same shard.
 /// </remarks>
 /// <param name="OwnedShards">All shards that the node owns now, in ascending order.</param>
+[Experimental("FIRECLOUD001")]
 public sealed record ShardOwnershipChanged(IReadOnlyList<int> OwnedShards) : INodeEvent;
 
 /// <summary>Specifies whether a node can vote and, if not, the reason.</summary>

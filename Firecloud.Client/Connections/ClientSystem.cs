@@ -57,7 +57,7 @@ internal static class ClientSystem
                 akka.actor.default-dispatcher {{WorkerExecutor}}
                 akka.actor.internal-dispatcher {{WorkerExecutor}}
                 firecloud.security.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
-                akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
+                akka.remote.firecloud-udp.advanced.fast-path = {{(options.FastPath ? "on" : "off")}}
                 firecloud.security.secrets = {{Hocon.List(secrets)}}
                 """
             )

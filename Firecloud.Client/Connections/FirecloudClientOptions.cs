@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Runtime;
 using Microsoft.Extensions.Logging;
@@ -78,8 +79,9 @@ public sealed record FirecloudClientOptions
     /// <summary>
     /// Gets a value indicating whether messages bypass Akka.Remote's mailboxes. The default is true. This option applies to a
     /// client that creates its own actor system. An application's actor system uses the setting
-    /// akka.remote.firecloud-udp.fast-path instead.
+    /// akka.remote.firecloud-udp.advanced.fast-path instead.
     /// </summary>
+    [Experimental("FIRECLOUD001")]
     public bool FastPath { get; init; } = true;
 
     /// <summary>

@@ -165,8 +165,8 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
     {
         foreach (var cell in Cells.Where(cell => cell.Status.Exporting > 0))
             yield return $"Cell {cell.Id} has copied {100 * (cell.ExportProgress ?? 0):0} % of the shards that it exports.";
-        foreach (var stream in Cells.SelectMany(cell => cell.Statuses).SelectMany(status => status.DescribeStreams()))
-            yield return stream;
+        foreach (var transfer in Cells.SelectMany(cell => cell.Statuses).SelectMany(status => status.DescribeTransfers()))
+            yield return transfer;
         foreach (var cell in Cells.Where(cell => cell.Fault is not null))
             yield return $"Cell {cell.Id} is not healthy, because {cell.Fault}.";
         if (BalancerMode is not (null or "running"))

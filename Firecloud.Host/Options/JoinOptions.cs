@@ -9,14 +9,14 @@ internal static class JoinOptions
 {
     private static readonly Option<string?> Address = new("--address")
     {
-        Description = "The UDP address of a spare node, which waits until a cell needs it. Overrides firecloud.join.address.",
+        Description = "Experimental. The UDP address of a spare that waits for a cell. Overrides firecloud.join.address.",
         HelpName = "host:port",
     };
 
     private static readonly Option<string[]> Join = new("--join")
     {
         Description =
-            "The addresses of members that the spare contacts first, separated by commas. Overrides firecloud.join.seeds.",
+            "Experimental. The addresses of members that the spare contacts first, separated by commas. Overrides firecloud.join.seeds.",
         HelpName = "host:port",
     };
 

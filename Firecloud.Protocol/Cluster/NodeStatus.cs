@@ -185,7 +185,7 @@ internal sealed record NodeStatus
     public string? Change { get; init; }
 
     /// <summary>Gets the progress of this node's running recoveries, repairs, re-replications and shard moves.</summary>
-    public IReadOnlyList<StreamStatus> Streams
+    public IReadOnlyList<TransferStatus> Transfers
     {
         get;
         init => field = value ?? [];
@@ -320,8 +320,8 @@ internal sealed record NodeStatus
         return RefusesCacheWrites ? "The writes of caches are refused, because eviction has not freed enough space." : null;
     }
 
-    /// <summary>Returns a human-readable progress message for each entry in <see cref="Streams"/>.</summary>
-    public IEnumerable<string> DescribeStreams() => Streams.Select(stream => stream.Describe(Address));
+    /// <summary>Returns a human-readable progress message for each entry in <see cref="Transfers"/>.</summary>
+    public IEnumerable<string> DescribeTransfers() => Transfers.Select(transfer => transfer.Describe(Address));
 
     /// <summary>Serializes the status as indented UTF-8 JSON.</summary>
     public byte[] ToJson() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
+using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport;
@@ -48,9 +49,16 @@ public sealed class PublicSurfaceTests
         Assert.All(Library.GetExportedTypes(), type => Assert.Equal("Firecloud.Client", type.Namespace));
 
     [Fact]
-    public void Extension_points_of_the_transport_are_experimental()
+    public void Extension_points_and_implementation_details_are_experimental()
     {
-        MemberInfo[] members = [typeof(Frame), typeof(PeerIdentity), typeof(UdpTransport).GetMethod("FindPeer")!];
+        MemberInfo[] members =
+        [
+            typeof(Frame),
+            typeof(PeerIdentity),
+            typeof(UdpTransport).GetMethod("FindPeer")!,
+            typeof(FirecloudClientOptions).GetProperty("FastPath")!,
+            typeof(ShardOwnershipChanged),
+        ];
         Assert.All(members, member => Assert.True(member.IsDefined(typeof(ExperimentalAttribute))));
     }
 

@@ -1,5 +1,7 @@
+using System.Text.Json.Serialization.Metadata;
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -33,7 +35,8 @@ public sealed class StableSurfaceTests
     public void Version_in_a_file_matches_the_build(string file, string pattern = @"Include=""Firecloud\S+ Version=""([^""]+)") =>
         Assert.Equal(NodeContext.ProgramVersion, Assert.Single(Find(Read(file), pattern, "$1").Distinct()));
 
-    // Reads the names from the documentation. Other tests ensure that those pages match the code.
+    // Reads most names from the documentation. Other tests ensure that those pages match the code. Experimental names are
+    // omitted, so the list of stable names cannot contain one.
     private static List<string> GetCurrentNames()
     {
         List<string> names =
@@ -42,17 +45,30 @@ public sealed class StableSurfaceTests
                 .SelectMany(GetMetricNames),
             .. Find(Read("docs/reference/redis-commands.md"), @"^### (\S+)$", "redis $1"),
             .. Find(Read("docs/operations/runbook.md"), @"(?<=^\| [^|]*)F\d{3}\b", "event $0"),
+            .. GetFieldNames(StatusJson.Default.NodeStatus, "status "),
         ];
         var settings = Read("docs/reference/configuration.md").Split("## Advanced settings")[0];
         foreach (var table in settings.Split("| Setting in `").Skip(1))
-            names.AddRange(Find(table, @"^\| `([^`]+)`", $"setting {table.Split('`')[0]}.$1"));
+            names.AddRange(Find(table, @"^\| `([^`]+)`(?!.*\| Experimental\.)", $"setting {table.Split('`')[0]}.$1"));
         foreach (var section in Read("docs/reference/cli-commands.md").Split("\n## firecloud ").Skip(1))
         {
+            if (section.Contains("\n\nExperimental.", StringComparison.Ordinal))
+                continue;
             var command = $"command {section.Split('\n')[0]}";
-            names.AddRange([command, .. Find(section, @"`(--[\w-]+)", $"{command} $1")]);
+            names.AddRange([command, .. Find(section, @"`(--[\w-]+)(?=[ `])(?!.*\| Experimental\.)", $"{command} $1")]);
         }
         return names;
     }
+
+    private static IEnumerable<string> GetFieldNames(JsonTypeInfo type, string prefix) =>
+        type.Kind == JsonTypeInfoKind.Enumerable
+            ? GetFieldNames(type.Options.GetTypeInfo(type.ElementType!), prefix)
+            : type
+                .Properties.Where(field => field.Name != "scaleOut" && field.Get is not null)
+                .SelectMany(field =>
+                    GetFieldNames(type.Options.GetTypeInfo(field.PropertyType), $"{prefix}{field.Name}.")
+                        .Prepend(prefix + field.Name)
+                );
 
     // Returns the names of a metric, of its labels and of their fixed values.
     private static IEnumerable<string> GetMetricNames(string row)

@@ -146,7 +146,7 @@ public abstract class MissionTests(ITestOutputHelper output, string settings) : 
 public sealed class MissionTestsWithFastPath(ITestOutputHelper output) : MissionTests(output, WithControlPlane);
 
 public sealed class MissionTestsWithoutFastPath(ITestOutputHelper output)
-    : MissionTests(output, "akka.remote.firecloud-udp.fast-path = off");
+    : MissionTests(output, "akka.remote.firecloud-udp.advanced.fast-path = off");
 
 public sealed class MissionTestsWithBlockedControlPort(ITestOutputHelper output) : MissionTests(output, WithControlPlane)
 {

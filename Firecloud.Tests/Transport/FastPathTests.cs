@@ -17,8 +17,8 @@ namespace Firecloud.Tests.Transport;
 
 public sealed class FastPathTests
 {
-    private const string FastPathOff = "\nakka.remote.firecloud-udp.fast-path = off\n";
-    private const string FastPathOn = "\nakka.remote.firecloud-udp.fast-path = on\n";
+    private const string FastPathOff = "\nakka.remote.firecloud-udp.advanced.fast-path = off\n";
+    private const string FastPathOn = "\nakka.remote.firecloud-udp.advanced.fast-path = on\n";
 
     // The test reads the Akka version ranges from the NuGet lock files, because `dotnet pack` writes the same ranges into the
     // packages.

@@ -391,7 +391,7 @@ public sealed class SpiTests : IAsyncLifetime
         "advanced.datagrams-per-call = 65",
         "advanced.datagrams-per-call = 65: out of range. The allowed range is 1 to 64"
     )]
-    [InlineData("fast-path = auto", "fast-path = auto: cannot be parsed. Expected on or off")]
+    [InlineData("advanced.fast-path = auto", "advanced.fast-path = auto: cannot be parsed. Expected on or off")]
     [InlineData("advanced.hold-down = often", "advanced.hold-down = often: cannot be parsed. Expected a number from 100 ms")]
     public void Transport_rejects_an_invalid_setting_with_an_error_that_states_the_allowed_values(string hocon, string expected)
     {

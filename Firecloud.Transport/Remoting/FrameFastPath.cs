@@ -159,7 +159,7 @@ internal sealed class FrameFastPath
         log.Warning(
             "F117 The fast path is disabled because its self-check against Akka.Remote {AkkaVersion} failed ({Reason}). All messages go through "
                 + "Akka.Remote, which is slower. Use the Akka.NET version that this Firecloud release was built with, "
-                + "or set {Section}.fast-path = off.",
+                + "or set {Section}.advanced.fast-path = off.",
             typeof(RemoteSettings).Assembly.GetName().Version,
             failure,
             TransportConstants.Section

@@ -45,12 +45,12 @@ internal sealed class UdpSettings
         if (BindHostname.Length is 0 or > 253)
             throw reader.InvalidSetting("bind-hostname", BindHostname, "must be an IP address or a host name.");
         Port = reader.ReadInt("port", 0, 65_535);
-        FastPath = reader.ReadBoolean("fast-path");
         Members = [.. reader.ReadMembers("members").Select(member => $"{member.Host}:{member.Port}")];
         if (Members.Count > ProbePayload.MaxMembers)
             throw reader.InvalidSetting("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers}.");
 
         var advanced = _advanced = reader.GetSection("advanced");
+        FastPath = advanced.ReadBoolean("fast-path");
         MaximumFrameBytes = advanced.ReadBytes("maximum-frame-size", 32 * 1024, 64 << 20);
         Session = ReadSession(advanced, MaximumFrameBytes);
         MaxDatagramLoopbackBytes = advanced.ReadBytes("max-datagram-loopback", 1_200, DatagramHeader.MaxDatagramSize);

@@ -49,7 +49,7 @@ public static class FirecloudHosting
         // Keep the secret out of the HOCON configuration, because akka.log-config-on-start would write it to the log.
         return builder.AddHocon(
             $"{SystemClient.Section} {{\nnodes = {Hocon.List(addresses)}\n"
-                + (options?.FastPath == false ? "fast-path = off\n" : "")
+                + (options?.FastPath == false ? "advanced.fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
         );

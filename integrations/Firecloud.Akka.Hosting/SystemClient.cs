@@ -18,7 +18,7 @@ public sealed class SystemClient : IExtension
     internal const string Section = "akka.firecloud";
 
     private static readonly Config Defaults = ConfigurationFactory.ParseString(
-        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, fast-path = on, max-downed-delay = 60 s }}"
+        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, advanced.fast-path = on, max-downed-delay = 60 s }}"
     );
 
     private SystemClient(ActorSystem system)
@@ -44,7 +44,7 @@ public sealed class SystemClient : IExtension
             LoggerFactory = options.LoggerFactory ?? services?.GetService<ILoggerFactory>(),
             Secret = secret.Length == 0 ? null : secret,
             AllowInsecure = reader.ReadBoolean("allow-insecure"),
-            FastPath = reader.ReadBoolean("fast-path"),
+            FastPath = reader.ReadBoolean("advanced.fast-path"),
         };
         Client = FirecloudClient.For(clientSystem, options, [.. nodes]);
     }

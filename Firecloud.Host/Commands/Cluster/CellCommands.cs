@@ -41,7 +41,7 @@ internal static class CellCommands
         Option[] changeOptions = [MemberCommands.DryRun, MemberCommands.NoWait, ChangeTracker.WaitOption];
         return new Command(
             "cell",
-            "List, add or remove the cells of a cluster. Each cell is a group of nodes that stores part of the keys."
+            "Experimental. List, add or remove cells, which are groups of nodes that store part of the keys."
         )
         {
             Define("list", "List the cells, their members and shards, the spares and the state of the balancer.", null, [], null),
@@ -87,7 +87,7 @@ internal static class CellCommands
             Func<ParseResult, CellOverview, CellRequest>? plan
         )
         {
-            var command = new Command(name, description);
+            var command = new Command(name, $"Experimental. {description}");
             if (argument is not null)
                 command.Arguments.Add(argument);
             foreach (var option in (Option[])[nodes, json, .. options])

@@ -107,7 +107,7 @@ internal static class ChangeTracker
         CancellationToken cancellationToken
     )
     {
-        string[] streams = [];
+        string[] transfers = [];
         return WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken);
 
         async Task<NodeStatus?> PollAsync(Action<string> report, CancellationToken stop)
@@ -128,7 +128,7 @@ internal static class ChangeTracker
                 if (state == ChangeState.Abandoned)
                     throw new FirecloudOutcomeUnknownException(detail!);
             }
-            streams = [.. survey.Statuses.SelectMany(status => status.DescribeStreams())];
+            transfers = [.. survey.Statuses.SelectMany(status => status.DescribeTransfers())];
             return null;
 
             // Reports the progress of one member, and returns true if the change has ended. Each status is handled as soon as it
@@ -137,7 +137,7 @@ internal static class ChangeTracker
             {
                 var (state, detail) = evaluate(status);
                 if (detail is not null)
-                    report(streams.Length == 0 ? detail : $"{detail.TrimEnd('.')}. {string.Join(' ', streams)}");
+                    report(transfers.Length == 0 ? detail : $"{detail.TrimEnd('.')}. {string.Join(' ', transfers)}");
                 return state != ChangeState.Pending;
             }
         }

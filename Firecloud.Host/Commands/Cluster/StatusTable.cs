@@ -20,7 +20,7 @@ internal static class StatusTable
         if (survey.Cells is not { } cluster)
         {
             PrintCell(survey.Nodes, survey.Members, faults);
-            foreach (var line in survey.Statuses.SelectMany(status => status.DescribeStreams()))
+            foreach (var line in survey.Statuses.SelectMany(status => status.DescribeTransfers()))
                 AnsiConsole.WriteLine(line);
             return;
         }

@@ -308,7 +308,7 @@ const BACKLOGS = [
     ["garbagePostponedSeconds", 3600, 360, "Garbage collection postponed (s)"],
 ];
 
-function describeStream({ kind, progress, recordsPerSecond, remainingMs }) {
+function describeTransfer({ kind, progress, recordsPerSecond, remainingMs }) {
     return `The ${kind} is ${Math.floor(progress * 100)}% complete`
         + (recordsPerSecond ? `, ${formatNumber(recordsPerSecond)} records/s` : "")
         + (remainingMs ? `, ${formatDuration(remainingMs)} left.` : ".");
@@ -327,7 +327,7 @@ function showNodes() {
             h("p", { class: "state" }, severityIcon(severity), text[0].toUpperCase() + text.slice(1),
                 n === localNode && h("span", { class: "soft" }, " · this node")),
             reason && h("p", { class: "soft" }, reason),
-            ...(s?.streams ?? []).map(stream => h("p", { class: "soft" }, describeStream(stream))),
+            ...(s?.transfers ?? []).map(transfer => h("p", { class: "soft" }, describeTransfer(transfer))),
             h("dl", null, detailRow("Votes", n.votes),
                 detailRow("Zone", s?.zone),
                 detailRow("Version", s?.version),

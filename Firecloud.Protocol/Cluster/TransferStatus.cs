@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="Progress">The estimated fraction that is complete, from 0 to 1.</param>
 /// <param name="RecordsPerSecond">The recent number of records examined per second, including those that need no copy.</param>
 /// <param name="RemainingMs">The estimated remaining time, or null if the pass has just started or has stalled.</param>
-internal sealed record StreamStatus(string Kind, double Progress, long RecordsPerSecond, long? RemainingMs)
+internal sealed record TransferStatus(string Kind, double Progress, long RecordsPerSecond, long? RemainingMs)
 {
     /// <summary>Returns a sentence with the progress, the rate and the remaining time.</summary>
     /// <param name="address">The address of the node that runs the pass.</param>
@@ -20,17 +20,17 @@ internal sealed record StreamStatus(string Kind, double Progress, long RecordsPe
     }
 }
 
-/// <summary>Derives a <see cref="StreamStatus"/> from periodic samples of the progress.</summary>
-internal sealed class StreamMonitor
+/// <summary>Derives a <see cref="TransferStatus"/> from periodic samples of the progress.</summary>
+internal sealed class TransferMonitor
 {
     private RateEstimator? _rate;
 
     /// <summary>Gets the status at the last sample, or null if no pass was running.</summary>
-    public StreamStatus? Status { get; private set; }
+    public TransferStatus? Status { get; private set; }
 
     /// <summary>Adds a sample.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="kind">See <see cref="StreamStatus.Kind"/>.</param>
+    /// <param name="kind">See <see cref="TransferStatus.Kind"/>.</param>
     /// <param name="progress">The completed fraction, or NaN if no pass is running.</param>
     /// <param name="totalRecords">The number of records that the whole pass examines.</param>
     public void Update(long nowMs, string kind, double progress, long totalRecords)
@@ -43,6 +43,6 @@ internal sealed class StreamMonitor
         }
         (_rate ??= new RateEstimator()).Update(nowMs, progress);
         var remainingMs = (long?)_rate.GetRemainingTime(1 - progress)?.TotalMilliseconds;
-        Status = new StreamStatus(kind, progress, (long)(_rate.PerSecond * totalRecords), remainingMs);
+        Status = new TransferStatus(kind, progress, (long)(_rate.PerSecond * totalRecords), remainingMs);
     }
 }
