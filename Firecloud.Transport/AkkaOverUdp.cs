@@ -1,6 +1,5 @@
 using System.Text.RegularExpressions;
 using Akka.Actor;
-using Akka.Actor.Internal;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
@@ -34,11 +33,7 @@ public static partial class AkkaOverUdp
         var filter = new LogFilterBuilder().ExcludeMessageRegex(OutageMessage()).Build();
         try
         {
-            // ActorSystem.Create would load App.config only to discard it, which compiles hundreds of methods.
-            var setup = ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter);
-            var system = new ActorSystemImpl(name, config, setup);
-            system.Start();
-            return system;
+            return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));
         }
         catch (AggregateException e) when (StartFailure.GetCause(e) is RemoteTransportException cause)
         {
