@@ -100,6 +100,7 @@ public static class FirecloudServices
     /// local copies when another instance changes or removes an entry or a tag. The cache does not use the application's
     /// <c>IMemoryCache</c> or <see cref="IDistributedCache"/>. Call <c>AddHybridCache</c> as well to set its options.
     /// </summary>
+    /// <remarks>This feature is experimental, because it relies on private details of Microsoft's implementation.</remarks>
     /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
     /// <param name="prefix">The prefix that is added to every cache key.</param>
     /// <returns>A builder to which serializers can be added.</returns>

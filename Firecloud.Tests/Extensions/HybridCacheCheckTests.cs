@@ -1,0 +1,74 @@
+using System.Text;
+using Firecloud.Client;
+using Firecloud.Extensions;
+using Firecloud.Protocol.Model;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.DependencyInjection;
+using NSubstitute;
+using Xunit;
+
+namespace Firecloud.Tests.Extensions;
+
+public sealed class HybridCacheCheckTests
+{
+    [Fact]
+    public void Check_accepts_the_referenced_HybridCache_and_writes_nothing_to_the_store()
+    {
+        var client = Substitute.For<IFirecloudClient>();
+        var services = new ServiceCollection().AddSingleton(client);
+        services.AddFirecloudHybridCache();
+        using var provider = services.BuildServiceProvider();
+
+        Assert.IsType<FirecloudHybridCache>(provider.GetRequiredService<HybridCache>());
+        Assert.DoesNotContain(client.ReceivedCalls(), call => call.GetMethodInfo().Name == nameof(IFirecloudClient.PutAsync));
+    }
+
+    [Theory]
+    [InlineData("tag:", true, "wrote the keys [tag:self-check] instead of __MSFT_HCT__self-check")]
+    [InlineData(HybridCacheStorage.TagKeyPrefix, false, "did not pass its cancellation token")]
+    public void Check_names_the_changed_detail_and_the_remedy(string prefix, bool forwardsToken, string expected)
+    {
+        var error = Assert.Throws<NotSupportedException>(() =>
+            HybridCacheCheck.Run(recorder => new ChangedCache(recorder, prefix, forwardsToken))
+        );
+
+        Assert.Contains(expected, error.Message, StringComparison.Ordinal);
+        Assert.Contains("upgrade Firecloud", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Eviction_exempts_the_keys_with_the_checked_prefix()
+    {
+        var caches = new CacheKeys(["cache:"u8.ToArray()], []);
+
+        Assert.True(caches.Contains("cache:tag"u8));
+        Assert.False(caches.Contains(Encoding.UTF8.GetBytes($"cache:{HybridCacheStorage.TagKeyPrefix}tag")));
+    }
+
+    private sealed class ChangedCache(IDistributedCache backend, string prefix, bool forwardsToken) : HybridCache
+    {
+        public override ValueTask RemoveByTagAsync(string tag, CancellationToken cancellationToken = default) =>
+            new(backend.SetAsync(prefix + tag, [], forwardsToken ? cancellationToken : CancellationToken.None));
+
+        public override ValueTask RemoveAsync(string key, CancellationToken cancellationToken = default) =>
+            throw new NotImplementedException();
+
+        public override ValueTask SetAsync<T>(
+            string key,
+            T value,
+            HybridCacheEntryOptions? options = null,
+            IEnumerable<string>? tags = null,
+            CancellationToken cancellationToken = default
+        ) => throw new NotImplementedException();
+
+        public override ValueTask<T> GetOrCreateAsync<TState, T>(
+            string key,
+            TState state,
+            Func<TState, CancellationToken, ValueTask<T>> factory,
+            HybridCacheEntryOptions? options = null,
+            IEnumerable<string>? tags = null,
+            CancellationToken cancellationToken = default
+        ) => throw new NotImplementedException();
+    }
+}
