@@ -32,6 +32,13 @@ internal sealed class DefaultClient : IAsyncDisposable
 {
     public static readonly string[] Counters = ["a", "b", "c", "d"];
 
+    private static readonly string WorkloadDll = Path.Combine(
+        Command.Root,
+        "testing/Firecloud.RedisWorkload",
+        Path.GetRelativePath(Path.Combine(Command.Root, "Firecloud.IntegrationTests"), AppContext.BaseDirectory),
+        "Firecloud.RedisWorkload.dll"
+    );
+
     private readonly WorkDirectory _directory = new();
     private readonly Lock _fileLock = new();
     private IAsyncDisposable? _library;
@@ -46,6 +53,7 @@ internal sealed class DefaultClient : IAsyncDisposable
         client._library = library switch
         {
             "StackExchange.Redis" => await client.StartStackExchangeAsync(target),
+            "StackExchange.Redis 2.7" => StartScript("dotnet", WorkloadDll),
             // In cluster mode, the redis-py 4.3 of Debian 12 cannot reload the topology while its first startup node is down.
             "redis-py" when target.IsCluster => StartScript(Prerequisites.CondaPython, "defaults.py"),
             "redis-py" => StartScript(Prerequisites.SystemPython, "defaults.py"),

@@ -13,7 +13,8 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
     private const int MaxPauseMs = 2000;
     private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(30);
 
-    public static TheoryData<string> Libraries => ["StackExchange.Redis", "ioredis", "node-redis", "redis-py", "redis-rb"];
+    public static TheoryData<string> Libraries =>
+        ["StackExchange.Redis", "StackExchange.Redis 2.7", "ioredis", "node-redis", "redis-py", "redis-rb"];
 
     [ConditionalTheory(Needs.NetworkNamespaces, Needs.TunDevice, Needs.Gcc, Needs.Redis, Needs.Sidekiq, Needs.NpmPackages)]
     [MemberData(nameof(Libraries))]
