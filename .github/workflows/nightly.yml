@@ -24,6 +24,8 @@ jobs:
           # Ordinary builds only warn, so that a new advisory does not break an existing commit.
           - name: Dependency advisories
             command: dotnet restore Firecloud.sln --force -p:WarningsNotAsErrors=
+          - name: Packages with the newest dependencies
+            command: scripts/dependency-test.sh
           - name: Upgrade from the latest release, if there is one
             command: if tag="$(git describe --tags --abbrev=0 --match 'v*')"; then scripts/upgrade-test.sh "$tag"; fi
     runs-on: ubuntu-latest

@@ -52,6 +52,8 @@ public sealed class PackedSamples : IAsyncLifetime
     public async Task<string> BuildAsync(string sample)
     {
         var directory = Path.Combine(Folder, sample);
+        if (NewestDependencies.AreRequested)
+            await NewestDependencies.ReferenceAsync(directory);
         var built = await RunAsync(directory, "build", "--nologo", "-o", "out", "-warnaserror:MSB3277");
         Assert.True(built.ExitCode == 0, $"{built}");
         return Path.Combine(directory, "out", $"{sample}.dll");
@@ -166,6 +168,29 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         Assert.Equal("Healthy", await browser.GetStringAsync($"{url}/health"));
         Assert.Equal("1", await browser.GetStringAsync($"{url}/visits"));
         Assert.Equal(await browser.GetStringAsync($"{url}/time"), await browser.GetStringAsync($"{url}/time"));
+    }
+
+    [Fact]
+    public async Task Hybrid_cache_passes_its_startup_check_and_removes_an_entry_by_tag()
+    {
+        const string Source = """
+            using Microsoft.Extensions.Caching.Hybrid;
+
+            var services = new ServiceCollection().AddFirecloud(args[0]);
+            services.AddFirecloudHybridCache();
+            await using var provider = services.BuildServiceProvider();
+            var cache = provider.GetRequiredService<HybridCache>();
+            await cache.SetAsync("page", "old", tags: ["tag"]);
+            Console.WriteLine(await cache.GetOrCreateAsync("page", _ => ValueTask.FromResult("new"), tags: ["tag"]));
+            await cache.RemoveByTagAsync("tag");
+            Console.WriteLine(await cache.GetOrCreateAsync("page", _ => ValueTask.FromResult("new"), tags: ["tag"]));
+            """;
+        var directory = Directory.CreateDirectory(Path.Combine(samples.Folder, "hybrid")).FullName;
+        File.Copy(Path.Combine(samples.Folder, "web", "web.csproj"), Path.Combine(directory, "hybrid.csproj"));
+        await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), Source);
+
+        var run = await PackedSamples.RunAsync(directory, await samples.BuildAsync("hybrid"), _node);
+        Assert.True(run is { ExitCode: 0, Output: "old\nnew\n" }, $"{run}");
     }
 
     [Fact]
