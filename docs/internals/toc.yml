@@ -22,6 +22,8 @@
   href: transport.md
 - name: Source layout
   href: source-layout.md
+- name: Private details of dependencies
+  href: dependencies.md
 - name: Storage format
   href: storage-format.md
 - name: Wire format
