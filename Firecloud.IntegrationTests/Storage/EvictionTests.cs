@@ -1,6 +1,5 @@
 using System.Security.Cryptography;
 using Firecloud.Client;
-using Firecloud.Extensions;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.DependencyInjection;
