@@ -31,8 +31,8 @@ public sealed class MixedVersionTests
         {
             await AwaitServingAsync();
             for (var node = 0; node < cluster.Count; node++)
-                await RestartAsync(node, maxVersion: Current + 2);
-            await RestartAsync(3, maxVersion: Current);
+                await ChangeVersionAsync(node, maxVersion: Current + 2);
+            await ChangeVersionAsync(3, maxVersion: Current);
         });
 
         Assert.Equal(0, result.Refused);
@@ -46,11 +46,10 @@ public sealed class MixedVersionTests
             Assert.Empty(status.Store!.MovedAsideDirectories);
         }
 
-        async Task RestartAsync(int node, int maxVersion)
+        async Task ChangeVersionAsync(int node, int maxVersion)
         {
-            await cluster.CrashAsync(node);
             maxVersions[node] = maxVersion;
-            cluster.StartNode(node, Advertise(Current, maxVersion));
+            await RestartAsync(cluster, node, Current, maxVersion);
             await AwaitServingAsync();
         }
 
@@ -64,8 +63,7 @@ public sealed class MixedVersionTests
                     && peers.All(p => Negotiated(cluster, node, p) == Math.Min(maxVersions[node], maxVersions[p]))
                 );
             }
-            var target = load.Operations + 100;
-            await Polling.UntilAsync(() => load.Operations >= target, "100 more operations", 60);
+            await Polling.UntilOperationsAsync(load, 100);
         }
     }
 
@@ -77,19 +75,13 @@ public sealed class MixedVersionTests
         await using var client = await cluster.ConnectAsync();
         string[] command = ["MSET", .. "abcde".SelectMany(key => new[] { $"{key}", new string(key, 1 << 20) })];
 
-        await RestartAsync(Older, expectedLimit: 2 << 20);
+        await RestartAsync(cluster, 2, Older, Older);
+        await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == 2 << 20);
         Assert.Matches("^-ERR MSET: .* the limit is 2097152", await client.ExecuteAsync(command));
 
-        await RestartAsync(Current, expectedLimit: 16 << 20);
+        await RestartAsync(cluster, 2, Older, Current);
+        await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == 16 << 20);
         Assert.Equal("+OK", await client.ExecuteAsync(command));
-
-        async Task RestartAsync(int maxVersion, long expectedLimit)
-        {
-            await cluster.CrashAsync(2);
-            cluster.StartNode(2, Advertise(Older, maxVersion));
-            await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == expectedLimit, "the limit", 60);
-            await cluster.UntilAsync(0, Settling.AllVote);
-        }
     }
 
     [Fact]
@@ -102,21 +94,15 @@ public sealed class MixedVersionTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("SET", "key", new string('v', ValueBytes));
 
-        await RestartAsync(Older);
+        await RestartAsync(cluster, 2, Older, Older);
+        Assert.Equal(Older, (int?)Negotiated(cluster, 0, 2));
         var before = await AppendAsync();
         await Polling.UntilAsync(async () => await GetSentBytesAsync() - before > Appends * ValueBytes, () => "complete values");
 
-        await RestartAsync(Current);
+        await RestartAsync(cluster, 2, Older, Current);
+        Assert.Equal(Current, Negotiated(cluster, 0, 2));
         before = await AppendAsync();
         Assert.InRange(await GetSentBytesAsync() - before, 1, Appends * ValueBytes / 2);
-
-        async Task RestartAsync(int maxVersion)
-        {
-            await cluster.CrashAsync(2);
-            cluster.StartNode(2, Advertise(Older, maxVersion));
-            await cluster.UntilAsync(0, status => Settling.AllVote(status) && Negotiated(cluster, 0, 2) == maxVersion);
-            await cluster.UntilAsync(2, Settling.AllVote);
-        }
 
         // Returns the number of bytes that had been sent before the appends.
         async Task<long> AppendAsync()
@@ -164,9 +150,8 @@ public sealed class MixedVersionTests
         Assert.Equal(ResultKind.Refused, (await cluster.PutAsync(Rejected, "key", "rejected", timeoutMs: 100)).Kind);
 
         // Restart the rejected node with a version range that overlaps the cluster's range. The node can then join.
-        await cluster.CrashAsync(Rejected);
-        cluster.StartNode(Rejected, Advertise(6, 8));
-        await cluster.UntilAsync(Rejected, s => Settling.AllVote(s) && Negotiated(cluster, Rejected, 0) == 6);
+        await RestartAsync(cluster, Rejected, 6, 8);
+        Assert.Equal(6, (int?)Negotiated(cluster, Rejected, 0));
         await AssertValueAsync(cluster, Rejected, "value 2");
     }
 
@@ -177,7 +162,10 @@ public sealed class MixedVersionTests
         var options = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(1) };
 
         // On a busy machine, the node may not respond within the timeout.
-        await Polling.UntilAsync(() => ConnectAsync().Result.Contains("versions 5 to 6", StringComparison.Ordinal), "the error");
+        await Polling.UntilAsync(
+            async () => (await ConnectAsync()).Contains("versions 5 to 6", StringComparison.Ordinal),
+            "the error"
+        );
 
         async Task<string> ConnectAsync() =>
             (
@@ -188,6 +176,18 @@ public sealed class MixedVersionTests
     }
 
     private static string Advertise(int min, int max) => $"\n{VersionRange.TestOverridePath} = [{min}, {max}]\n";
+
+    // Restarts a node with another range of versions, and waits until it has a session with the next node and both vote.
+    private static async Task RestartAsync(InProcessCluster cluster, int node, int minVersion, int maxVersion)
+    {
+        await cluster.CrashAsync(node);
+        cluster.StartNode(node, Advertise(minVersion, maxVersion));
+        var peer = (node + 1) % cluster.Count;
+        await cluster.UntilAsync(node, status => Settling.AllVote(status) && Negotiated(cluster, node, peer) is not null);
+        await cluster.UntilAsync(peer, status =>
+            Settling.AllVote(status) && Negotiated(cluster, peer, node) == Negotiated(cluster, node, peer)
+        );
+    }
 
     private static byte? Negotiated(InProcessCluster cluster, int node, int peer) =>
         UdpTransport.FindPeer(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.GetEndpoint(peer)}"))?.Version;
