@@ -13,7 +13,7 @@ usage: scripts/test.sh [OPTION...]
 Runs the tests of every subsystem in a few minutes. Only the .NET SDK is required. Tests that need another program or root
 privileges are skipped and listed if these are missing.
 
-  --all        also run the analyzers, the formatting check and the extended tests
+  --all        also run the analyzers, the formatting check, the extended tests and the latency tests
   --soak       run only the long soak tests
   --install    install the missing programs first; this requires root, and micromamba for Helm and Python packages
   --no-skips   count every skipped test as a failure
@@ -22,7 +22,7 @@ If FIRECLOUD_TEST_RESULTS names a directory, the result files are kept there.
 TEXT
 }
 
-suite=default filter="Category!=Soak&Category!=Extended" install="" no_skips=""
+suite=default filter="Category!=Soak&Category!=Extended&Category!=Latency" install="" no_skips=""
 for option in "$@"; do
     case "$option" in
         --all) suite=all filter="Category!=Soak" ;;

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
@@ -78,17 +77,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         await RunAndAssertSuccessAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 
         using var http = new HttpClient();
-        var clock = Stopwatch.StartNew();
-        for (var i = 4; i < 8; )
-        {
-            if (await IsReadyAsync(http, _ports[i]))
-            {
-                i++;
-                continue;
-            }
-            Assert.True(clock.Elapsed < TimeSpan.FromMinutes(3), $"{await RunAsync("podman", "ps", "-a")}");
-            await Task.Delay(200);
-        }
+        foreach (var port in _ports[4..8])
+            await Polling.UntilAsync(() => IsReadyAsync(http, port), () => $"{RunAsync("podman", "ps", "-a").Result}", 180);
         await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
         Assert.Equal("hello\n", (await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(3), "get", "greeting")).Output);
 

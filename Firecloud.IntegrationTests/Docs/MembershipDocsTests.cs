@@ -49,7 +49,7 @@ public sealed partial class MembershipDocsTests(ITestOutputHelper output)
             output.WriteLine($"{command}\n{run.Output}{run.Errors}");
             Assert.Equal(0, run.ExitCode);
         }
-        var members = (await cluster.Node(0).StatusAsync(TimeSpan.FromSeconds(5))).Members;
+        var members = (await cluster.Node(0).StatusAsync(Polling.Timeout)).Members;
         Assert.Equal(
             [(cluster.GetEndpoint(0), 1), (cluster.GetEndpoint(1), 1), (cluster.GetEndpoint(4), 1)],
             members.Select(m => (m.Address, m.Votes))

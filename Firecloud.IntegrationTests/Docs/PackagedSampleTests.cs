@@ -204,9 +204,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         {
             using var added = await browser.PostAsync($"{url}/carts/ada/tea", null);
             Assert.True(added.IsSuccessStatusCode, crashed.Log);
-            var clock = Stopwatch.StartNew();
-            for (; await browser.GetStringAsync($"{url}/totals/tea") != "1"; await Task.Delay(50))
-                Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), crashed.Log);
+            await Polling.UntilAsync(async () => await browser.GetStringAsync($"{url}/totals/tea") == "1", () => crashed.Log);
         }
         await using var replacement = await StartAsync(ports[2]);
         Assert.Equal("""{"items":["tea"]}""", await browser.GetStringAsync($"{url}/carts/ada"));
@@ -298,12 +296,11 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
 
     private static async Task WaitForLogAsync(ServerProcess process, string expectedText)
     {
-        var clock = Stopwatch.StartNew();
-        while (!process.Log.Contains(expectedText, StringComparison.Ordinal))
-        {
-            Assert.True(process.IsRunning && clock.Elapsed < TimeSpan.FromSeconds(60), process.Log);
-            await Task.Delay(50);
-        }
+        await Polling.UntilAsync(
+            () => !process.IsRunning || process.Log.Contains(expectedText, StringComparison.Ordinal),
+            () => process.Log
+        );
+        Assert.True(process.Log.Contains(expectedText, StringComparison.Ordinal), process.Log);
     }
 
     [GeneratedRegex("```csharp\n(.*?)```", RegexOptions.Singleline)]

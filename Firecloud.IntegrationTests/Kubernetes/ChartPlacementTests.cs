@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.Protocol.Cells;
 using Firecloud.TestSupport.Clusters;
@@ -48,11 +47,11 @@ public sealed class ChartPlacementTests
     private static async Task<string?> ScheduleAsync(KubernetesServers kubernetes, JsonNode pod)
     {
         pod = await kubernetes.SendAsync(HttpMethod.Post, Pods, pod);
-        for (var clock = Stopwatch.StartNew(); pod["status"]!["conditions"] is null; await Polling.DelayAsync(clock.Elapsed))
-        {
-            Assert.True(clock.Elapsed.TotalSeconds < 60, "The scheduler has not processed the pod.");
-            pod = await kubernetes.SendAsync(HttpMethod.Get, $"{Pods}/{pod["metadata"]!["name"]}");
-        }
+        var path = $"{Pods}/{pod["metadata"]!["name"]}";
+        await Polling.UntilAsync(
+            async () => (pod = await kubernetes.SendAsync(HttpMethod.Get, path))["status"]!["conditions"] is not null,
+            "The scheduler has not processed the pod."
+        );
         return pod["spec"]!["nodeName"]?.ToString()[..1];
     }
 

@@ -3,6 +3,7 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
@@ -10,7 +11,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Kubernetes;
 
 /// <summary>Runs the pods of the Helm chart, with a client that finds them through Sentinel and uses TLS.</summary>
-[Collection("Exclusive"), Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Latency")]
 public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private static readonly (string Password, PasswordHash Hash) Login = PasswordHash.Generate();
@@ -113,7 +114,7 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         await running;
         longestSeconds = Math.Max(longestSeconds, gap.Elapsed.TotalSeconds);
         output.WriteLine($"{title}: the longest gap was {longestSeconds:0.00} s. Acknowledged writes: {_acknowledged.Count}.");
-        Assert.True(longestSeconds <= maxGapSeconds, Pods.Logs);
+        LatencyAssert.Below(TimeSpan.FromSeconds(longestSeconds), 1000 * maxGapSeconds, $"{Pods.Logs}\nThe longest gap");
     }
 
     private async Task AssertNothingIsLostAsync()

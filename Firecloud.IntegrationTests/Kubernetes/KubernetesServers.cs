@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net.Http.Json;
 using System.Security.Cryptography;
 using System.Text.Json.Nodes;
@@ -64,15 +63,12 @@ internal sealed class KubernetesServers : IAsyncDisposable
         Start("kube-scheduler", $"--kubeconfig={_kubeconfig}", "--leader-elect=false", "--secure-port=0");
     }
 
-    public async Task WaitUntilReadyAsync()
-    {
-        for (var clock = Stopwatch.StartNew(); ; await Polling.DelayAsync(clock.Elapsed))
-        {
-            if ((await RunKubectlAsync("", "get", "namespace", "default")).ExitCode == 0)
-                return;
-            Assert.True(clock.Elapsed.TotalSeconds < 90, string.Join('\n', _servers.Select(server => server.LogTail)));
-        }
-    }
+    public Task WaitUntilReadyAsync() =>
+        Polling.UntilAsync(
+            async () => (await RunKubectlAsync("", "get", "namespace", "default")).ExitCode == 0,
+            () => string.Join('\n', _servers.Select(server => server.LogTail)),
+            timeoutSeconds: 90
+        );
 
     /// <summary>Starts the controllers that create pods, bind volumes and report the status of the chart's resources.</summary>
     public void StartControllers() =>

@@ -74,8 +74,9 @@ internal sealed class PodCluster : IAsyncDisposable
     public async Task DeleteAsync(params int[] members)
     {
         var grace = TimeSpan.FromSeconds(int.Parse($"{_pod["terminationGracePeriodSeconds"]}", null));
-        var exits = await Task.WhenAll(members.Select(member => _pods[member].Process.TerminateAsync()));
-        Assert.All(exits, exit => Assert.True(exit.ExitCode == 0 && exit.Elapsed < grace, $"{exit}"));
+        var exits = await Task.WhenAll(members.Select(member => _pods[member].Process.TerminateAsync()))
+            .WaitAsync(grace * Polling.TimeFactor);
+        Assert.All(exits, exit => Assert.Equal(0, exit.ExitCode));
         Array.ForEach(members, member => _freeSlots.Enqueue(_pods[member].Slot));
     }
 
@@ -104,11 +105,10 @@ internal sealed class PodCluster : IAsyncDisposable
         var probe = Container[name]!["httpGet"]!;
         var url = $"http://{_dns[member]}:{GetPort($"{probe["port"]}")}{probe["path"]}";
         var process = _pods[member].Process;
-        for (var clock = Stopwatch.StartNew(); !await PassesAsync(url); await Polling.DelayAsync(clock.Elapsed))
-            Assert.True(
-                process.IsRunning && clock.Elapsed.TotalSeconds < 90,
-                $"{name} of pod {member} fails.\n{process.LogTail}"
-            );
+        await Polling.UntilAsync(async () => !process.IsRunning || await PassesAsync(url), Describe, timeoutSeconds: 90);
+        Assert.True(process.IsRunning, Describe());
+
+        string Describe() => $"{name} of pod {member} fails.\n{process.LogTail}";
     }
 
     private async Task<bool> PassesAsync(string url)

@@ -9,12 +9,12 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Lab;
 
 /// <summary>Measures the outage of each Redis library with the settings of docs/guides/redis-clients.md.</summary>
-[Collection("Exclusive"), Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Latency")]
 public sealed class ClientFailoverTests(ITestOutputHelper output)
 {
     private const int Nodes = 4;
     private const int SentinelPort = 7479;
-    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(40);
+    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(40) * Polling.TimeFactor;
 
     [ConditionalTheory(Needs.NetworkNamespaces, Needs.HAProxy, Needs.Celery, Needs.Sidekiq, Needs.NpmPackages)]
     [InlineData("kill"), InlineData("partition"), InlineData("blackout")]

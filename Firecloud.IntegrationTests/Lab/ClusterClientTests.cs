@@ -10,7 +10,7 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Lab;
 
 /// <summary>Runs Redis libraries together in cluster mode with default settings. See docs/guides/redis-clients.md.</summary>
-[Collection("Exclusive"), Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Latency")]
 public sealed class ClusterClientTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private const int Nodes = 2 * ProcessCells.CellSize;
@@ -18,7 +18,7 @@ public sealed class ClusterClientTests(ITestOutputHelper output) : IAsyncLifetim
     // The clients must have followed the redirects of one step before the next one begins.
     private const int SettlingMs = 3000;
 
-    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(20) * Polling.TimeFactor;
     private static readonly string[] Libraries = ["StackExchange.Redis", "ioredis", "node-redis", "redis-py"];
     private static readonly string[] IdleKeys = [.. Enumerable.Range(100, 200).Select(i => $"idle:{i}")];
     private static readonly int[] MovedShards = [.. Enumerable.Range(128, 128)];

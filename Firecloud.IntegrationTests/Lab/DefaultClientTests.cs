@@ -6,12 +6,12 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Lab;
 
 /// <summary>Runs one Redis library at a time with its default settings. See docs/guides/redis-clients.md.</summary>
-[Collection("Exclusive"), Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Latency")]
 public sealed class DefaultClientTests(ITestOutputHelper output)
 {
     private const int Rounds = 5;
     private const int MaxPauseMs = 2000;
-    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan MaxOutage = TimeSpan.FromSeconds(30) * Polling.TimeFactor;
 
     public static TheoryData<string> Libraries =>
         ["StackExchange.Redis", "StackExchange.Redis 2.7", "ioredis", "node-redis", "redis-py", "redis-rb"];
@@ -32,7 +32,7 @@ public sealed class DefaultClientTests(ITestOutputHelper output)
         var pushed = GetValues(operations, "push");
         var last = Math.Min(popped[^1], pushed[^1]);
         Assert.Equal(pushed.Where(job => job <= last), popped.Where(job => job <= last));
-        Assert.InRange(GetLongestPauseMs(operations), 0, MaxPauseMs);
+        LatencyAssert.Below(TimeSpan.FromMilliseconds(GetLongestPauseMs(operations)), MaxPauseMs, "The longest pause");
         Assert.InRange(operations.Count(each => each.Value is null), 0, redis.Count(each => each.Value is null));
     }
 

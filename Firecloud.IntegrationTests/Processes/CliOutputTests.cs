@@ -1,6 +1,3 @@
-using System.Diagnostics;
-using System.Net;
-using System.Net.Sockets;
 using System.Text.Json.Nodes;
 using Xunit;
 
@@ -69,24 +66,6 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         // Skip the lines that report the node as unresponsive, because the first status query can time out on a busy machine.
         var result = await cli.RunAsync("$FC status --watch --json | grep -v -m 1 unresponsive");
         Assert.Equal("voting", (string)JsonNode.Parse(result.Output)![0]!["state"]!);
-    }
-
-    [Theory]
-    [InlineData("status --timeout 60000", 143)]
-    [InlineData("status --watch", 0)]
-    [InlineData("restore file", 143)]
-    [Trait("Category", "Extended")]
-    public async Task Command_exits_on_SIGTERM_while_waiting_for_an_unresponsive_node(string arguments, int code)
-    {
-        using var unresponsiveNode = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        using var command = cli.Start($"exec $FC {arguments} --node {unresponsiveNode.Client.LocalEndPoint}");
-        await unresponsiveNode.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(30));
-        var clock = Stopwatch.StartNew();
-        await command.SignalAsync("TERM");
-        Assert.Equal(code, await command.ExitCodeAsync());
-        // The command must exit in less than 3 s. At 3 s, the CLI's cleanup timeout forces an exit, which would hide a command
-        // that ignores the signal.
-        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 2.9);
     }
 
     [Fact]

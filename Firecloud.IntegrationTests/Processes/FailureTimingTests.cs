@@ -10,8 +10,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Checks that nodes detect a failed peer within one second, and that they refuse requests within one second when they have no
 /// quorum.
 /// </summary>
-[Collection("Exclusive")]
-[Trait("Category", "Extended")]
+[Collection("Exclusive"), Trait("Category", "Latency")]
 public sealed class FailureTimingTests
 {
     [Fact]
@@ -30,12 +29,12 @@ public sealed class FailureTimingTests
             {
                 var clock = Stopwatch.StartNew();
                 Assert.Equal($"FL [{text[^3..^1]}]", await cluster.SendTextAsync(node, Encoding.UTF8.GetBytes(text)));
-                Assert.True(clock.ElapsedMilliseconds < 1000, $"{text} took {clock.ElapsedMilliseconds} ms");
+                LatencyAssert.Below(clock.Elapsed, limitMs: 1000, text);
             }
         }
         var watch = Stopwatch.StartNew();
         var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() => cluster.Client.GetAsync("before"));
-        Assert.True(watch.ElapsedMilliseconds < 1000, $"The refusal took {watch.ElapsedMilliseconds} ms.");
+        LatencyAssert.Below(watch.Elapsed, limitMs: 1000, "The refusal");
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
 
         var put = await cluster.RunAsync("put", "before", "lost", "--node", cluster.Addresses[3]);
@@ -60,9 +59,9 @@ public sealed class FailureTimingTests
         var (exitCode, elapsed) = await cluster.Node(3).TerminateAsync();
         var clock = Stopwatch.StartNew();
         Assert.True(exitCode == 0, cluster.Node(3).Log);
-        Assert.True(elapsed < TimeSpan.FromSeconds(8), $"{elapsed}");
+        LatencyAssert.Below(elapsed, limitMs: 8000, "The shutdown");
         await cluster.UntilUnreachableAsync(3);
-        Assert.True(clock.ElapsedMilliseconds < 1000, $"The node failure was detected after {clock.ElapsedMilliseconds} ms.");
+        LatencyAssert.Below(clock.Elapsed, limitMs: 1000, "Detecting the shutdown");
         await FailureTests.AssertAllLiveNodesServeAsync(cluster);
     }
 

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
@@ -18,18 +17,15 @@ public sealed class LockCommandTests
         Assert.True(completed.ExitCode == 7, $"{completed}");
         Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
-        var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
-        while (
-            !holder.IsCompleted && (await cluster.GetAsync(0, Encoding.UTF8.GetString(LockNames.ToKey("job"u8)))).Value is null
-        )
-            await Task.Delay(20);
+        // The sleep outlasts the wait for the holder, and keeps the holder's output open unless it is killed too.
+        var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 600");
+        var key = Encoding.UTF8.GetString(LockNames.ToKey("job"u8));
+        await Polling.UntilAsync(async () => holder.IsCompleted || (await cluster.GetAsync(0, key)).Value is not null);
         var contender = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
         Assert.Equal((1, "held: The lock is held by another client.\n"), (contender.ExitCode, contender.Errors));
 
-        var clock = Stopwatch.StartNew();
         await cluster.CrashAsync(0);
-        var holderResult = await holder;
-        Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
+        var holderResult = await holder.WaitAsync(Polling.Timeout);
         Assert.True(holderResult.ExitCode == 4, $"{holderResult}");
         Assert.Contains("lost: The lock was lost, and sh was killed.", holderResult.Errors, StringComparison.Ordinal);
     }

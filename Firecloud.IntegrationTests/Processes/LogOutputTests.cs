@@ -38,8 +38,7 @@ public sealed class LogOutputTests
         var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
         info.Environment["FIRECLOUD__LOG_FORMAT"] = "json";
         await using var node = ServerProcess.Start(info);
-        for (var i = 0; i < 600 && !node.Log.Contains("Firecloud node 0", StringComparison.Ordinal); i++)
-            await Task.Delay(50);
+        await Polling.UntilAsync(() => node.Log.Contains("Firecloud node 0", StringComparison.Ordinal), () => node.Log);
         var (code, _) = await node.SignalAndWaitAsync("TERM");
         Assert.Equal(0, code);
         var lines = node.Log.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(l => JsonNode.Parse(l)!).ToList();

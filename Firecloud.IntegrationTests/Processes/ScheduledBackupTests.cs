@@ -134,18 +134,16 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     {
         await cluster.UntilAsync(index, status => status.Serving);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{(await cluster.StartWebServerAsync(index)).Address}") };
-        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));
-        for (; ; await Task.Delay(50, timeout.Token))
+        string? line = null;
+        await Polling.UntilAsync(async () =>
         {
-            var lines = (await http.GetStringAsync("/metrics", timeout.Token)).Split('\n');
-            if (
-                Array.Find(lines, l =>
-                    l.StartsWith("firecloud_backup_last_success_timestamp_seconds{", StringComparison.Ordinal)
-                ) is
-                { } line
-            )
-                return long.Parse(line.Split(' ')[1], CultureInfo.InvariantCulture);
-        }
+            var lines = (await http.GetStringAsync("/metrics")).Split('\n');
+            line = Array.Find(lines, l =>
+                l.StartsWith("firecloud_backup_last_success_timestamp_seconds{", StringComparison.Ordinal)
+            );
+            return line is not null;
+        });
+        return long.Parse(line!.Split(' ')[1], CultureInfo.InvariantCulture);
     }
 
     private static string ReadDeployFile(string name) => File.ReadAllText(Path.Combine(Command.Root, "deploy", name));

@@ -196,13 +196,12 @@ public sealed class ScriptTests : IAsyncLifetime
     private async Task<int> WaitForServerProcessAsync(Task<ProcessResult> launch)
     {
         var file = Path.Combine(_stateDirectory, "node-0.pid");
-        while (!launch.IsCompleted)
-        {
-            if (File.Exists(file) && int.TryParse(await File.ReadAllTextAsync(file), CultureInfo.InvariantCulture, out var id))
-                return id;
-            await Task.Delay(20);
-        }
-        throw new InvalidOperationException($"The script started no server: {await launch}");
+        var id = 0;
+        await Polling.UntilAsync(() =>
+            launch.IsCompleted
+            || (File.Exists(file) && int.TryParse(File.ReadAllText(file), CultureInfo.InvariantCulture, out id))
+        );
+        return id != 0 ? id : throw new InvalidOperationException($"The script started no server: {await launch}");
     }
 
     private Task<ProcessResult> RunAsync(string script, params string[] arguments)

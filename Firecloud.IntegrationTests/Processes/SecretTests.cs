@@ -156,11 +156,13 @@ public sealed class SecretTests : IAsyncLifetime
 
     private async Task<ProcessResult> PutUntilDoneAsync()
     {
-        ProcessResult put;
-        var deadline = DateTime.UtcNow + TimeSpan.FromSeconds(60);
-        do put = await Command.RunAsync(Command.Host("put", "k", "v", "--node", _addresses[0], "--secret-file", ClientsFile));
-        while (put.ExitCode != 0 && DateTime.UtcNow < deadline);
-        return put;
+        ProcessResult? put = null;
+        string[] arguments = ["put", "k", "v", "--node", _addresses[0], "--secret-file", ClientsFile];
+        await Polling.UntilAsync(
+            async () => (put = await Command.RunAsync(Command.Host(arguments))).ExitCode == 0,
+            () => $"{put}\n{Logs}"
+        );
+        return put!;
     }
 
     private string ConfigFile(int node) => _cluster.ConfigFile(node);

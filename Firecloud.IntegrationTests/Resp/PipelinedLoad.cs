@@ -8,6 +8,7 @@ using System.Net.Sockets;
 using System.Text;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
@@ -74,13 +75,15 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     public async Task WaitForBatchesAsync(int count)
     {
         Volatile.Write(ref _throttleAfterBatches, int.MaxValue);
-        for (var target = Batches + count; Batches < target; await Task.Delay(10))
-        {
-            if (_clients.FirstOrDefault(c => c.IsFaulted) is { } failed)
-                await failed;
-        }
+        await Polling.UntilIncreasedAsync(GetBatches, count);
         if (isThrottled)
             Volatile.Write(ref _throttleAfterBatches, Batches + ExtraBatches);
+
+        long GetBatches()
+        {
+            _clients.FirstOrDefault(c => c.IsFaulted)?.GetAwaiter().GetResult();
+            return Batches;
+        }
     }
 
     private async Task RunClientAsync(int clientId, Random random, CancellationToken stop)

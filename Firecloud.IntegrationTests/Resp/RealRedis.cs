@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net.Sockets;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -40,20 +39,23 @@ internal sealed class RealRedis : IAsyncDisposable
 
     private async Task WaitUntilReadyAsync()
     {
-        var clock = Stopwatch.StartNew();
-        for (; _process.IsRunning && clock.Elapsed < TimeSpan.FromMinutes(1); await Polling.DelayAsync(clock.Elapsed))
+        await Polling.UntilAsync(async () => !_process.IsRunning || await RespondsAsync(), Describe);
+        if (!_process.IsRunning)
+            throw new SetupException(Describe());
+
+        string Describe() => $"redis-server did not start:\n{_process.LogTail}";
+    }
+
+    private async Task<bool> RespondsAsync()
+    {
+        try
         {
-            try
-            {
-                await using var client = await RespTestClient.ConnectAsync(Port);
-                if (await client.ExecuteAsync("PING") == "+PONG")
-                    return;
-            }
-            catch (Exception e) when (e is SocketException or IOException)
-            {
-                // The server is not listening yet.
-            }
+            await using var client = await RespTestClient.ConnectAsync(Port);
+            return await client.ExecuteAsync("PING") == "+PONG";
         }
-        throw new SetupException($"redis-server did not start:\n{_process.LogTail}");
+        catch (Exception e) when (e is SocketException or IOException)
+        {
+            return false; // The server is not listening yet.
+        }
     }
 }

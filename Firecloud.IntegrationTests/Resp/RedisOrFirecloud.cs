@@ -76,11 +76,13 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
     public async Task WaitOnServerClockAsync(int seconds, Func<Task>? whileWaiting = null)
     {
         await Database.StringSetAsync("clock", "", TimeSpan.FromSeconds(seconds));
-        while (await Database.KeyExistsAsync("clock"))
+        await Polling.UntilAsync(async () =>
         {
+            if (!await Database.KeyExistsAsync("clock"))
+                return true;
             await (whileWaiting?.Invoke() ?? Task.CompletedTask);
-            await Task.Delay(50);
-        }
+            return false;
+        });
     }
 
     public async ValueTask DisposeAsync()

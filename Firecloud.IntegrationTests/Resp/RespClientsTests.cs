@@ -93,22 +93,24 @@ public sealed class RespClientsTests
         // Crash the node to which the client sends its writes.
         var usedPort = ((System.Net.IPEndPoint)(await database.IdentifyEndpointAsync("k"))!).Port;
         await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.RespPort(n) == usedPort));
-        for (var deadline = DateTime.UtcNow.AddSeconds(60); ; await Task.Delay(50))
+        await Polling.UntilAsync(HasFailedOverAsync);
+        Assert.Equal("again", await database.StringGetAsync("key:17"));
+
+        async Task<bool> HasFailedOverAsync()
         {
             try
             {
-                // Use a short timeout so that the loop retries quickly. StackExchange.Redis would keep a request for the crashed
+                // Use a short timeout so that the wait retries quickly. StackExchange.Redis would keep a request for the crashed
                 // node queued for 20 s.
                 Assert.Equal("17", await database.StringGetAsync("key:17").WaitAsync(TimeSpan.FromSeconds(1)));
                 Assert.True(await database.StringSetAsync("key:17", "again"));
-                break;
+                return true;
             }
-            catch (Exception e) when (e is RedisException or TimeoutException && DateTime.UtcNow < deadline)
+            catch (Exception e) when (e is RedisException or TimeoutException)
             {
-                // The client has not failed over to another node yet, so the loop retries.
+                return false;
             }
         }
-        Assert.Equal("again", await database.StringGetAsync("key:17"));
     }
 
     private static async Task<string> RunRedisCliAsync(int port, params string[] arguments)

@@ -85,7 +85,7 @@ public class FullDiskTests
             await cluster.UntilAsync(node, s => s.Members[2].Full);
         for (var i = 0; i < 300; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, $"key-{i}", new string('v', 1000))).Kind);
-        Assert.Equal(0, (await cluster.Node(2).StatusAsync(TimeSpan.FromSeconds(5))).Counters["storedKeys"]);
+        Assert.Equal(0, (await cluster.Node(2).StatusAsync(Polling.Timeout)).Counters["storedKeys"]);
         Assert.Equal(1000, (await cluster.GetAsync(2, "key-7")).Value!.Length);
         disk.FillAllBut(-1);
         await cluster.UntilAsync(2, s => !s.Store!.Full && s.Counters["storedKeys"] == 300);

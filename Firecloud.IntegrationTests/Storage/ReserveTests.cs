@@ -173,7 +173,7 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
     {
         foreach (var node in _cluster.RunningNodes)
         {
-            var store = (await _cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(5))).Store!;
+            var store = (await _cluster.Node(node).StatusAsync(Polling.Timeout)).Store!;
             output.WriteLine($"{store}");
             Assert.False(store.Exhausted);
             if (!_cluster.IsOnDisk)

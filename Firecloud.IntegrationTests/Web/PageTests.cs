@@ -186,8 +186,6 @@ public sealed class PageTests : IAsyncLifetime
     private async Task WaitForValueAsync(string? value)
     {
         await using var client = Firecloud.Client.FirecloudClient.For(_cluster.System(1));
-        for (var i = 0; i < 500 && (await client.GetAsync("greeting"))?.Text != value; i++)
-            await Task.Delay(20);
-        Assert.Equal(value, (await client.GetAsync("greeting"))?.Text);
+        await Polling.UntilAsync(async () => (await client.GetAsync("greeting"))?.Text == value, $"the value is {value}");
     }
 }

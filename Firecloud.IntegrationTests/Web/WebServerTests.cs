@@ -211,17 +211,17 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     {
         await PutAsync("/api/v1/keys/k", "v");
         await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
-        for (var start = DateTime.UtcNow; ; await Polling.DelayAsync(DateTime.UtcNow - start))
-        {
-            var text = (await GetAsync("/metrics")).Text;
-            if (
-                text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal)
-                && text.Contains("\nfirecloud_backup_last_success_timestamp_seconds{", StringComparison.Ordinal)
-                && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal)
-            )
-                return text;
-            Assert.True(DateTime.UtcNow - start < TimeSpan.FromSeconds(30), text);
-        }
+        string[] lateMetrics = ["cell_local", "backup_last_success_timestamp_seconds", "spares"];
+        var text = "";
+        await Polling.UntilAsync(
+            async () =>
+            {
+                text = (await GetAsync("/metrics")).Text;
+                return lateMetrics.All(name => text.Contains($"\nfirecloud_{name}{{", StringComparison.Ordinal));
+            },
+            () => text
+        );
+        return text;
     }
 
     private Task<(HttpStatusCode Code, string Text)> GetAsync(string path) => nodes.GetAsync(path);

@@ -150,14 +150,10 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         var first = await Client.RunAsync(ListKey, Operation.Get with { ReturnsExpiry = true }, Timeout, default);
         Assert.Equal(BackupRegistration.LifetimeMs, first.LeaseMs);
 
-        using var timeout = new CancellationTokenSource(Timeout);
-        RunningBackup entry;
-        do
-        {
-            await Task.Delay(10, timeout.Token);
-            entry = Assert.Single(RunningBackup.Decode(await ReadListAsync()));
-        } while (entry == RunningBackup.Decode(first.Value)[0]);
-        Assert.Equal(registration.Id, entry.Id);
+        await Polling.UntilAsync(async () => await ReadEntryAsync() != RunningBackup.Decode(first.Value)[0]);
+        Assert.Equal(registration.Id, (await ReadEntryAsync()).Id);
+
+        async Task<RunningBackup> ReadEntryAsync() => Assert.Single(RunningBackup.Decode(await ReadListAsync()));
     }
 
     [Theory]

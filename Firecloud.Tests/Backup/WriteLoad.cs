@@ -3,7 +3,7 @@ using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.TestSupport.Checker;
-using Xunit;
+using Firecloud.TestSupport.Clusters;
 
 namespace Firecloud.Tests.Backup;
 
@@ -32,9 +32,9 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
             .ToArray();
         try
         {
-            await WaitForOperationCountAsync(1000);
+            await Polling.UntilIncreasedAsync(() => Operations, 1000);
             await action();
-            await WaitForOperationCountAsync(Operations + 200);
+            await Polling.UntilIncreasedAsync(() => Operations, 200);
         }
         finally
         {
@@ -87,16 +87,6 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
                 );
             }
             Interlocked.Increment(ref _operations);
-        }
-    }
-
-    private async Task WaitForOperationCountAsync(long operations)
-    {
-        var deadline = DateTime.UtcNow.AddSeconds(60);
-        while (Operations < operations)
-        {
-            Assert.True(DateTime.UtcNow < deadline, $"Only {Operations} operations completed within 60 seconds.");
-            await Task.Delay(10);
         }
     }
 

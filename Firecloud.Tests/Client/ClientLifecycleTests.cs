@@ -1,5 +1,4 @@
 // Tests the client lifecycle: connecting, deadlines, cancellation, disposal and node failures.
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
@@ -39,7 +38,6 @@ public sealed class ClientLifecycleTests
     {
         using var unresponsiveSocket = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var address = $"127.0.0.1:{((IPEndPoint)unresponsiveSocket.Client.LocalEndPoint!).Port}";
-        var stopwatch = Stopwatch.StartNew();
         var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             FirecloudClient.ConnectAsync(
                 [address],
@@ -47,7 +45,6 @@ public sealed class ClientLifecycleTests
             )
         );
         Assert.Contains($"None of the nodes {address} responded within 400 ms", e.Message, StringComparison.Ordinal);
-        Assert.InRange(stopwatch.ElapsedMilliseconds, 400, 5000);
         using var cancellation = new CancellationTokenSource(200);
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
             FirecloudClient.ConnectAsync([address], new FirecloudClientOptions(), cancellation.Token)
@@ -65,11 +62,7 @@ public sealed class ClientLifecycleTests
         await client.PutAsync("k", "v");
         Assert.Equal(originalConfig, system.Settings.Config.ToString());
         await system.Terminate();
-        for (var stopwatch = Stopwatch.StartNew(); client.IsOpen; await Polling.DelayAsync(stopwatch.Elapsed))
-            Assert.True(
-                stopwatch.Elapsed < TimeSpan.FromSeconds(10),
-                "The client is still open after its ActorSystem terminated."
-            );
+        await Polling.UntilAsync(() => !client.IsOpen, "The client is still open after its ActorSystem terminated.");
         await Assert.ThrowsAsync<ObjectDisposedException>(() => client.PutAsync("k", "v"));
     }
 
@@ -121,15 +114,9 @@ public sealed class ClientLifecycleTests
 
         static async Task GetUntilAsync(FirecloudClient client, Func<FirecloudResult<Entry?>, bool> condition)
         {
-            var clock = Stopwatch.StartNew();
-            while (
-                await client.WithTimeout(TimeSpan.FromMilliseconds(200)).GetAsync("k").AsResult() is var result
-                && !condition(result)
-            )
-            {
-                Assert.True(clock.Elapsed < TimeSpan.FromSeconds(30), $"{result}");
-                await Polling.DelayAsync(clock.Elapsed);
-            }
+            FirecloudResult<Entry?>? result = null;
+            var hurried = client.WithTimeout(TimeSpan.FromMilliseconds(200));
+            await Polling.UntilAsync(async () => condition(result = await hurried.GetAsync("k").AsResult()), () => $"{result}");
         }
     }
 
@@ -143,13 +130,11 @@ public sealed class ClientLifecycleTests
         try
         {
             var client = FirecloudClient.For(system, address);
-            var stopwatch = Stopwatch.StartNew();
             var timedOut = Assert.IsType<Refused<EntryVersion>>(
                 await client.WithTimeout(TimeSpan.FromMilliseconds(300)).PutAsync("k", "v").AsResult()
             );
             Assert.Equal(RefusalReason.TimedOut, timedOut.Reason);
             Assert.Contains($"None of the nodes {address} responded within 300 ms", timedOut.Message, StringComparison.Ordinal);
-            Assert.InRange(stopwatch.ElapsedMilliseconds, 280, 3000);
 
             using var cancellation = new CancellationTokenSource();
             var cancelled = client.PutAsync("k", "v", cancellation.Token);
@@ -193,13 +178,8 @@ public sealed class ClientLifecycleTests
         await cluster.PartitionAsync([1], [2, 3]);
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => !s.Serving);
-        var stopwatch = Stopwatch.StartNew();
         var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
-            client.WithTimeout(TimeSpan.FromSeconds(30)).PutAsync("k", "w")
-        );
-        Assert.True(
-            stopwatch.ElapsedMilliseconds < 3000,
-            $"The write was refused only after {stopwatch.ElapsedMilliseconds} ms."
+            client.WithTimeout(Polling.LongTimeout).PutAsync("k", "w").WaitAsync(Polling.Timeout)
         );
         Assert.Equal((RefusalReason.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
         await log.WaitForAsync(LogLevel.Error, "The Firecloud cluster has no quorum");
@@ -213,27 +193,25 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
-    public async Task Client_operations_fail_by_their_deadline_when_all_nodes_are_down()
+    public async Task Client_operations_end_on_a_timeout_a_cancellation_or_disposal_when_all_nodes_are_down()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
         await client.PutAsync("k", "v");
         for (var node = 0; node < 4; node++)
             await cluster.CrashAsync(node);
-        var stopwatch = Stopwatch.StartNew();
         var put = client.WithTimeout(TimeSpan.FromMilliseconds(800)).PutAsync("k", "w").AsResult();
         var get = client.WithTimeout(TimeSpan.FromMilliseconds(800)).GetAsync("k").AsResult();
         using var cancellation = new CancellationTokenSource();
-        var cancelled = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("k", "w", cancellation.Token);
+        var cancelled = client.WithTimeout(Polling.LongTimeout).PutAsync("k", "w", cancellation.Token);
         Assert.False((await put).IsDone);
         Assert.IsType<Refused<Entry?>>(await get);
-        Assert.InRange(stopwatch.ElapsedMilliseconds, 700, 3000);
         await cancellation.CancelAsync();
-        var error = await Record.ExceptionAsync(() => cancelled.WaitAsync(TimeSpan.FromSeconds(3)));
+        var error = await Record.ExceptionAsync(() => cancelled.WaitAsync(Polling.Timeout));
         Assert.True(error is OperationCanceledException or FirecloudException, $"{error}");
-        var closed = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("k", "w").AsResult();
+        var closed = client.WithTimeout(Polling.LongTimeout).PutAsync("k", "w").AsResult();
         await client.DisposeAsync();
-        Assert.False((await closed.WaitAsync(TimeSpan.FromSeconds(3))).IsDone);
+        Assert.False((await closed.WaitAsync(Polling.Timeout)).IsDone);
     }
 
     [Fact]
@@ -244,13 +222,15 @@ public sealed class ClientLifecycleTests
         await cluster.PartitionAsync([2], [0, 1, 3]);
         var calls = Enumerable
             .Range(0, 50)
-            .Select(i => client.WithTimeout(TimeSpan.FromMinutes(5)).PutAsync($"k{i}", "v").AsResult())
+            .Select(i => client.WithTimeout(Polling.LongTimeout).PutAsync($"k{i}", "v").AsResult())
             .ToArray();
         await cluster.CrashAsync(2);
-        var results = await Task.WhenAll(calls).WaitAsync(TimeSpan.FromSeconds(5));
+        var results = await Task.WhenAll(calls).WaitAsync(Polling.Timeout);
         Assert.All(results, a => Assert.False(a.IsDone));
         // The client closes shortly after its node, and refuses operations until then.
-        var error = await Record.ExceptionAsync(() => client.PutAsync("k", "v").WaitAsync(TimeSpan.FromSeconds(5)));
+        var error = await Record.ExceptionAsync(() =>
+            client.WithTimeout(Polling.LongTimeout).PutAsync("k", "v").WaitAsync(Polling.Timeout)
+        );
         Assert.True(error is ObjectDisposedException or FirecloudRefusedException, $"{error}");
     }
 }

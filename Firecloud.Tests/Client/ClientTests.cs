@@ -221,7 +221,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     {
         for (var node = 0; node < 4; node++)
         {
-            var status = await fixture.Remote.StatusAsync($"127.0.0.1:{fixture.Cluster.Ports[node]}", TimeSpan.FromSeconds(5));
+            var status = await fixture.Remote.StatusAsync($"127.0.0.1:{fixture.Cluster.Ports[node]}", Polling.Timeout);
             Assert.Equal(
                 (node, "voting", 5, 3, true),
                 (status.Node, status.State, status.VotesReachable, status.VotesNeeded, status.Serving)

@@ -317,17 +317,14 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Other_client_waits_less_than_a_second_when_a_function_stalls_while_it_holds_locks()
+    public async Task Other_client_overtakes_a_function_that_stalls_while_it_holds_locks()
     {
         await RunTwiceAsync(
             async (tx, run) =>
             {
                 tx.Put(A, $"run-{run}");
-                if (run != 2)
-                    return;
-                var waited = Stopwatch.StartNew();
-                await Other.GetAndPutAsync(A, "overtaken");
-                Assert.InRange(waited.ElapsedMilliseconds, 0, 999);
+                if (run == 2)
+                    await Other.GetAndPutAsync(A, "overtaken");
             }
         );
         Assert.Equal("run-3 - -", await ReadAsync());

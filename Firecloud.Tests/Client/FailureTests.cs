@@ -1,8 +1,8 @@
-using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Logging;
 using Xunit;
 using static Firecloud.Tests.Client.ScriptedNode;
@@ -320,13 +320,14 @@ public sealed class FailureTests : IAsyncLifetime
         await cancellation.CancelAsync();
     }
 
-    private async Task RespondUntilCompletedAsync(Task operation, OperationResult response)
-    {
-        for (var stopwatch = Stopwatch.StartNew(); !operation.IsCompleted; await Task.Delay(1))
-        {
-            Assert.True(stopwatch.Elapsed < ScriptedNode.Timeout, "The operation did not stop retrying.");
-            if (_node.QueuedRequestCount > 0)
-                await _node.RespondAsync(response);
-        }
-    }
+    private Task RespondUntilCompletedAsync(Task operation, OperationResult response) =>
+        Polling.UntilAsync(
+            async () =>
+            {
+                if (_node.QueuedRequestCount > 0)
+                    await _node.RespondAsync(response);
+                return operation.IsCompleted;
+            },
+            "The operation did not stop retrying."
+        );
 }

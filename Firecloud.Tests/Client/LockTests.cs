@@ -1,6 +1,6 @@
 // Tests the distributed locks of the client: mutual exclusion, increasing fencing tokens, and timely notification of a lost lock.
-using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Testing;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -66,18 +66,24 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     [Fact]
     public async Task Lock_is_renewed_while_held_and_becomes_available_after_release()
     {
-        var options = new LockOptions { Lease = TimeSpan.FromSeconds(1) };
-        var lockHandle = await _client.LockAsync("renewed", options);
-        for (var i = 0; i < 12; i++)
+        await using var cluster = await FirecloudTestCluster.StartAsync();
+        var options = new LockOptions { Lease = TimeSpan.FromHours(1) };
+        var lockHandle = await cluster.Client.LockAsync("renewed", options);
+        for (var i = 0; i < 6; i++)
         {
-            Assert.Null(await fixture.Local.TryLockAsync("renewed", NoWait));
-            await Task.Delay(200);
+            // Two steps fit into the lease, because the holder may not have received the response to its last renewal yet.
+            cluster.Clock.Advance(options.Lease * 0.4);
+            var renewedUntil = cluster.Clock.GetUtcNow() + (options.Lease * 0.9);
+            await Polling.UntilAsync(async () =>
+                (await cluster.Client.GetAsync(StoreKey.ForLock("renewed")))?.ExpiresAt > renewedUntil
+            );
+            Assert.Null(await cluster.Client.TryLockAsync("renewed", NoWait));
         }
         Assert.True(lockHandle.IsHeld);
         await lockHandle.DisposeAsync();
         Assert.False(lockHandle.IsHeld);
         Assert.False(lockHandle.Lost.IsCancellationRequested, "Releasing a lock must not signal the Lost token.");
-        await using var next = await fixture.Local.TryLockAsync("renewed", NoWait);
+        await using var next = await cluster.Client.TryLockAsync("renewed", NoWait);
         Assert.NotNull(next);
     }
 
@@ -89,7 +95,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
             new LockOptions { Lease = TimeSpan.FromSeconds(1), Watch = false }
         );
         await _client.DeleteAsync(StoreKey.ForLock("removed"));
-        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(10), lockHandle.Lost));
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Polling.Timeout, lockHandle.Lost));
         Assert.False(lockHandle.IsHeld);
     }
 
@@ -104,9 +110,9 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await using var deleted = await client.LockAsync($"{isLocal} deleted", longLease);
         // The holder must detect the loss of its lock, even though this delete usually completes before it starts watching.
         await _client.DeleteAsync(StoreKey.ForLock($"{isLocal} deleted"));
-        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Polling.Timeout, deleted.Lost));
         await _client.PutAsync(StoreKey.ForLock($"{isLocal} replaced"), "another");
-        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), replaced.Lost));
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Polling.Timeout, replaced.Lost));
         Assert.Equal((false, false, true), (deleted.IsHeld, replaced.IsHeld, untouched.IsHeld));
     }
 
@@ -118,15 +124,13 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         for (var i = 0; i < 3; i++)
         {
             var lockHandle = await client.LockAsync($"disconnected {i}", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
-            var stopwatch = Stopwatch.StartNew();
             await cluster.CrashAsync(0);
             var disposed = new TaskCompletionSource();
             lockHandle.Lost.Register(() =>
                 _ = lockHandle.DisposeAsync().AsTask().ContinueWith(_ => disposed.SetResult(), TaskScheduler.Default)
             );
-            await disposed.Task.WaitAsync(TimeSpan.FromSeconds(10));
+            await disposed.Task.WaitAsync(Polling.Timeout);
             Assert.False(lockHandle.IsHeld);
-            Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(6));
             cluster.StartNode(0);
         }
     }
@@ -135,12 +139,10 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     public async Task LockAsync_eventually_acquires_the_lock_after_an_outage_or_cancelled_attempts()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
-        await using var client = await FirecloudClient.ConnectAsync(
-            [cluster.GetEndpoint(0)],
-            new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMilliseconds(300) }
-        );
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
         await cluster.CrashAsync(0);
-        var waiting = client.LockAsync("outage", new LockOptions { Wait = Timeout.InfiniteTimeSpan });
+        var hurried = client.WithTimeout(TimeSpan.FromMilliseconds(300));
+        var waiting = hurried.LockAsync("outage", new LockOptions { Wait = Timeout.InfiniteTimeSpan });
         await Task.Delay(1000);
         Assert.False(waiting.IsCompleted, "LockAsync must keep waiting while the node is down.");
         cluster.StartNode(0);

@@ -7,6 +7,7 @@ using Firecloud.Hosting;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Microsoft.Extensions.Time.Testing;
 
@@ -17,7 +18,7 @@ namespace Firecloud.Tests.Client;
 /// </summary>
 internal sealed class ScriptedNode : IStore, IAsyncDisposable
 {
-    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
+    public static readonly TimeSpan Timeout = Polling.Timeout;
 
     private readonly Channel<PendingRequest> _requests = Channel.CreateUnbounded<PendingRequest>();
 

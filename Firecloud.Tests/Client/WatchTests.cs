@@ -147,17 +147,17 @@ public sealed class WatchTests
 
         public async Task WaitForValuesAsync(IReadOnlyDictionary<string, string> written)
         {
-            for (var deadline = DateTime.UtcNow.AddSeconds(30); ; await Task.Delay(20))
-            {
-                var missing = written.Where(w => !_entries.TryGetValue(w.Key, out var entry) || entry.Text != w.Value).ToArray();
-                if (missing.Length == 0)
-                    return;
-                Assert.False(_watching.IsFaulted, $"{_watching.Exception}");
-                Assert.True(
-                    DateTime.UtcNow < deadline,
-                    $"The watcher is missing {missing.Length} writes. For example, {missing[0]} was written, but the watcher has '{_entries.GetValueOrDefault(missing[0].Key)?.Text}'."
-                );
-            }
+            await Polling.UntilAsync(
+                () => _watching.IsFaulted || !GetMissing().Any(),
+                () => $"The watcher is missing {GetMissing().Count()} writes, such as {GetMissing().FirstOrDefault()}."
+            );
+            Assert.False(_watching.IsFaulted, $"{_watching.Exception}");
+
+            IEnumerable<string> GetMissing() =>
+                from write in written
+                let seen = _entries.GetValueOrDefault(write.Key)?.Text
+                where seen != write.Value
+                select $"{write}, for which it has '{seen}'";
         }
 
         private async Task WatchAsync(FirecloudClient client, string prefix, CancellationToken stop)

@@ -131,8 +131,8 @@ public sealed class ClientAttackTests
             [node],
             new FirecloudClientOptions { Secret = TestSecrets.Clients }
         );
-        await client.StatusAsync(node, TimeSpan.FromSeconds(5));
-        var status = await cluster.Node(0).StatusAsync(TimeSpan.FromSeconds(5));
+        await client.StatusAsync(node, Polling.Timeout);
+        var status = await cluster.Node(0).StatusAsync(Polling.Timeout);
         Assert.Contains(status.Clients, c => c.Name == "billing" && c.Address == $"127.0.0.1:{billing.Address.Port}");
         Assert.Contains(status.Clients, c => c.Name == KeyRing.DefaultClientName);
         await billing.Manage(new Crash());

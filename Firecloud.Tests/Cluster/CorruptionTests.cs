@@ -75,7 +75,7 @@ public class CorruptionTests(ITestOutputHelper output)
         await WaitUntilVotingAsync(cluster);
         await AssertAllValuesAsync(cluster);
         var reason = Directory.GetFiles(
-            (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories[0],
+            (await cluster.Node(Node).StatusAsync(Polling.Timeout)).Store!.MovedAsideDirectories[0],
             "REASON"
         );
         Assert.Contains(cluster.GetDataDirectory(Node), File.ReadAllText(Assert.Single(reason)), StringComparison.Ordinal);
@@ -106,7 +106,7 @@ public class CorruptionTests(ITestOutputHelper output)
         await cluster.UntilAsync(Node, s => s.State == "failed");
         Assert.Contains(
             cluster.GetDataDirectory(Node),
-            (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).NotVotingReason,
+            (await cluster.Node(Node).StatusAsync(Polling.Timeout)).NotVotingReason,
             StringComparison.Ordinal
         );
         Assert.Null(Akka.Actor.CoordinatedShutdown.Get(cluster.System(Node)).ShutdownReason);
@@ -130,7 +130,7 @@ public class CorruptionTests(ITestOutputHelper output)
         await AssertAllValuesAsync(cluster);
         // The preceding reads may have detected corruption and triggered a recovery, so wait until the node is voting again.
         await WaitUntilVotingAsync(cluster);
-        var movedAside = (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories;
+        var movedAside = (await cluster.Node(Node).StatusAsync(Polling.Timeout)).Store!.MovedAsideDirectories;
         await cluster.CrashAsync(Node);
         if (movedAside.Count == 0)
             return "nothing was lost";

@@ -37,7 +37,7 @@ public sealed class TrustTests
         {
             await client.PutAsync("k", "v");
             Assert.Equal("v", (await client.GetAsync("k"))!.Text);
-            Assert.Equal(1, (await client.StatusAsync(node, TimeSpan.FromSeconds(5))).Node);
+            Assert.Equal(1, (await client.StatusAsync(node, Polling.Timeout)).Node);
             var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
                 client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
             );
@@ -80,7 +80,7 @@ public sealed class TrustTests
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => ConnectAsync(node, null, 3000));
         var counts = (await UdpTransport.GetStatisticsAsync(cluster.System(1)))!;
         Assert.True(counts is { WrongKey: > 0, Unsealed: > 0, MessagesRefused: > 0, Forged: 0, InternalErrors: 0 }, $"{counts}");
-        var status = await cluster.Node(1).StatusAsync(TimeSpan.FromSeconds(5));
+        var status = await cluster.Node(1).StatusAsync(Polling.Timeout);
         Assert.True(
             status.Counters["datagramsWrongKey"] > 0
                 && status.Counters["datagramsUnsealed"] > 0
@@ -209,7 +209,7 @@ public sealed class TrustTests
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[1]}", null);
         await client.PutAsync("k", "v");
         foreach (var name in Actors)
-            await cluster.System(1).ActorSelection($"/user/firecloud/{name}").ResolveOne(TimeSpan.FromSeconds(5));
+            await cluster.System(1).ActorSelection($"/user/firecloud/{name}").ResolveOne(Polling.Timeout);
         await AssertAllNodesServeAsync(cluster);
     }
 
@@ -229,7 +229,7 @@ public sealed class TrustTests
         Resolve(impostor, cluster.Ports[1], "links").Tell(new Frame(RandomMessages.Codec.Encode(new Heartbeat(3, 5, 5))));
         await cluster.UntilAsync(1, s => s.Counters["messagesRefused"] > 0);
         foreach (var node in cluster.RunningNodes.ToArray())
-            Assert.False((await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(5))).Members[3].Reachable);
+            Assert.False((await cluster.Node(node).StatusAsync(Polling.Timeout)).Members[3].Reachable);
         await impostor.Crash();
         cluster.StartNode(3);
         await cluster.UntilAsync(0, Settling.AllVote);

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net;
 using System.Threading.Channels;
 using Firecloud.Client;
@@ -110,8 +109,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var settings = new ConcurrentDictionary<string, string>();
         var watching = HowTo.WatchSettingsAsync(_client, settings, cancellation.Token);
         await _client.PutAsync("settings:watched", "1");
-        for (var stopwatch = Stopwatch.StartNew(); !settings.ContainsKey("settings:watched"); await Task.Delay(10))
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), "The watch did not report the change within 20 seconds.");
+        await Polling.UntilAsync(() => settings.ContainsKey("settings:watched"));
         await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => watching);
     }
@@ -133,6 +131,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
 
         using var cancellation = new CancellationTokenSource();
         var (leaders, maxLeaders) = (0, 0);
+        var terms = new ConcurrentQueue<FirecloudClient>();
         Task LeadAsync(FirecloudClient client) =>
             HowTo.LeadAsync(
                 client,
@@ -141,11 +140,15 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
                     maxLeaders = Math.Max(maxLeaders, Interlocked.Increment(ref leaders));
                     await Task.Delay(100, leadershipToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                     Interlocked.Decrement(ref leaders);
+                    terms.Enqueue(client);
                 },
                 cancellation.Token
             );
         var both = Task.WhenAll(LeadAsync(_client), LeadAsync(fixture.Local));
-        await Task.Delay(1000);
+        await Polling.UntilAsync(
+            () => terms.CountBy(client => client).Count(each => each.Value >= 2) == 2,
+            "both have led twice"
+        );
         await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => both);
         Assert.Equal(1, maxLeaders);

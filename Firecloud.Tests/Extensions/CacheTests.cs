@@ -1,11 +1,11 @@
 // Tests the IDistributedCache implementation against the contract of the interface, and tests HybridCache on top of it.
 using System.Buffers;
 using System.Buffers.Binary;
-using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Testing;
 using Firecloud.Tests.Client;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.DependencyInjection;
@@ -15,15 +15,8 @@ namespace Firecloud.Tests.Extensions;
 
 internal static class DistributedCacheTestExtensions
 {
-    public static async Task WaitForKeyAsync(this IDistributedCache cache, string key)
-    {
-        var stopwatch = Stopwatch.StartNew();
-        while (await cache.GetAsync(key) is null)
-            Assert.True(
-                stopwatch.Elapsed < TimeSpan.FromSeconds(20),
-                $"The cache entry {key} was not written within 20 seconds."
-            );
-    }
+    public static Task WaitForKeyAsync(this IDistributedCache cache, string key) =>
+        Polling.UntilAsync(async () => await cache.GetAsync(key) is not null, $"The cache entry {key} was not written.");
 }
 
 public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
@@ -87,26 +80,26 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     [Fact]
     public async Task Cache_entry_expires_at_its_absolute_expiration_even_when_accessed()
     {
-        // This read establishes the connection before the timed part of the test.
-        Assert.Null(await _cache.GetAsync(_key));
-        var expiresAt = DateTimeOffset.UtcNow.AddSeconds(1.5);
+        await using var cluster = await FirecloudTestCluster.StartAsync();
+        var cache = new FirecloudCache(cluster.Client, "cache:", cluster.Clock);
+        var expiresAt = cluster.Clock.GetUtcNow().AddHours(15);
         DistributedCacheEntryOptions[] entryOptions =
         [
             new() { AbsoluteExpiration = expiresAt },
-            new() { AbsoluteExpirationRelativeToNow = TimeSpan.FromSeconds(1.5) },
-            new() { AbsoluteExpiration = expiresAt, SlidingExpiration = TimeSpan.FromSeconds(1) },
+            new() { AbsoluteExpirationRelativeToNow = TimeSpan.FromHours(15) },
+            new() { AbsoluteExpiration = expiresAt, SlidingExpiration = TimeSpan.FromHours(10) },
         ];
         for (var i = 0; i < entryOptions.Length; i++)
-            await _cache.SetAsync($"{_key}{i}", [7], entryOptions[i]);
-        while (DateTimeOffset.UtcNow < expiresAt.AddSeconds(-0.5))
+            await cache.SetAsync($"{_key}{i}", [7], entryOptions[i]);
+        for (var step = 0; step < 2; step++)
         {
+            cluster.Clock.Advance(TimeSpan.FromHours(7));
             for (var i = 0; i < entryOptions.Length; i++)
-                Assert.Equal([7], await _cache.GetAsync($"{_key}{i}"));
-            await Task.Delay(100);
+                Assert.Equal([7], await cache.GetAsync($"{_key}{i}"));
         }
-        await Task.Delay(expiresAt.AddSeconds(0.6) - DateTimeOffset.UtcNow);
+        cluster.Clock.Advance(TimeSpan.FromHours(2));
         for (var i = 0; i < entryOptions.Length; i++)
-            Assert.Null(await _cache.GetAsync($"{_key}{i}"));
+            Assert.Null(await cache.GetAsync($"{_key}{i}"));
         await Assert.ThrowsAsync<ArgumentOutOfRangeException>(() =>
             _cache.SetAsync(
                 _key,

@@ -1,5 +1,6 @@
 using Firecloud.Client;
 using Firecloud.Tests.Client;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Primitives;
@@ -92,9 +93,7 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
             .AddFirecloud(fixture.Cluster.GetEndpoint(0), "late:", TimeSpan.Zero, optional: true)
             .Build();
         using var provider = (IDisposable)configuration;
-        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(20));
-        while (configuration["a"] != "1")
-            await Task.Delay(5, timeout.Token);
+        await Polling.UntilAsync(() => configuration["a"] == "1");
     }
 
     [Fact]

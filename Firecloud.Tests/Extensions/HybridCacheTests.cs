@@ -3,6 +3,7 @@ using System.Runtime.CompilerServices;
 using System.Threading.Channels;
 using Firecloud.Client;
 using Firecloud.Tests.Client;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
@@ -134,9 +135,7 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
         {
             await _first.Cache.SetAsync("k", "newer", new() { Expiration = TimeSpan.FromMilliseconds(50) });
             await _second.DeliverAsync("k");
-            using var timeout = new CancellationTokenSource(Timeout);
-            while (await fixture.Remote.GetAsync(_prefix + "k") is not null)
-                await Task.Delay(5, timeout.Token);
+            await Polling.UntilAsync(async () => await fixture.Remote.GetAsync(_prefix + "k") is null);
         });
         await AssertNothingStoredAsync();
     }
@@ -209,12 +208,8 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
             await WaitForValueAsync("new", "new");
         }
 
-        async Task WaitForValueAsync(string expected, string computed)
-        {
-            using var timeout = new CancellationTokenSource(Timeout);
-            while (await instance.GetAsync(computed) != expected)
-                await Task.Delay(5, timeout.Token);
-        }
+        Task WaitForValueAsync(string expected, string computed) =>
+            Polling.UntilAsync(async () => await instance.GetAsync(computed) == expected);
     }
 
     private async Task AssertNothingStoredAsync()

@@ -19,7 +19,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Extensions;
 
-[Trait("Category", "Soak")]
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Latency")]
 public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private const string RecommendedDowning = """
@@ -27,7 +27,7 @@ public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetim
         akka.cluster.down-removal-margin = 1s
         """;
 
-    private static readonly TimeSpan Limit = TimeSpan.FromSeconds(70);
+    private static readonly TimeSpan Limit = TimeSpan.FromSeconds(70) * Polling.TimeFactor;
 
     private readonly List<IHost> _hosts = [];
 
@@ -54,7 +54,7 @@ public sealed class LeaseFailoverTests(ITestOutputHelper output) : IAsyncLifetim
 
     [Theory, InlineData(false), InlineData(true)]
     public async Task Singleton_fails_over_within_30_seconds_of_a_crash(bool isEmbedded) =>
-        Assert.InRange((await MeasureFailoverAsync(isEmbedded)).TotalSeconds, 0, 30);
+        LatencyAssert.Below(await MeasureFailoverAsync(isEmbedded), limitMs: 30_000, "The failover");
 
     private static Task AbortAsync(ActorSystem system)
     {

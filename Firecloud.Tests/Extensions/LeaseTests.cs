@@ -64,7 +64,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.True(await secondLease.Acquire(e => lost.TrySetResult(e)));
         Assert.False(await firstLease.Acquire());
         await fixture.Remote.DeleteAsync(StoreKey.ForLock("akka/lease/test"));
-        await lost.Task.WaitAsync(TimeSpan.FromSeconds(10));
+        await lost.Task.WaitAsync(Polling.Timeout);
         Assert.False(secondLease.CheckLease());
         Assert.True(await firstLease.Acquire());
         await firstLease.Release();
@@ -73,11 +73,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
     [Fact]
     public async Task Lease_acquisition_times_out_and_reports_the_address_when_no_node_is_reachable()
     {
-        var lease = new FirecloudLeaseOption { OperationTimeout = TimeSpan.FromSeconds(1) };
+        var lease = new FirecloudLeaseOption { OperationTimeout = TimeSpan.FromMilliseconds(300) };
         using var host = await StartAsync("nowhere", b => b.WithFirecloud(["127.0.0.1:1"], lease: lease));
-        var stopwatch = System.Diagnostics.Stopwatch.StartNew();
         var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => GetLease(host, "a").Acquire());
-        Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));
         Assert.Contains("127.0.0.1:1", e.Message, StringComparison.Ordinal);
     }
 

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Host.Logs;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Logs;
 using Xunit;
 
@@ -12,7 +13,7 @@ namespace Firecloud.Tests.Logs;
 /// </summary>
 public sealed class LogWriterTests
 {
-    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan WaitTimeout = Polling.Timeout;
 
     [Fact]
     public void Close_keeps_the_queued_lines_and_discards_later_ones()
@@ -29,28 +30,28 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogWriter_reports_the_number_of_dropped_lines_when_the_output_recovers()
+    public async Task LogWriter_reports_the_number_of_dropped_lines_when_the_output_recovers()
     {
         using var output = new FakeOutputStream { IsFull = true };
         var writer = new LogWriter(() => output) { RetryDelay = TimeSpan.FromMilliseconds(1) };
         writer.Write("lost");
-        Assert.True(SpinWait.SpinUntil(() => writer.Dropped == 1, WaitTimeout));
+        await Polling.UntilAsync(() => writer.Dropped == 1);
         output.IsFull = false;
         writer.Write("kept");
-        Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("kept\n", StringComparison.Ordinal), WaitTimeout), output.Text);
+        await Polling.UntilAsync(() => output.Text.EndsWith("kept\n", StringComparison.Ordinal), () => output.Text);
         Assert.Contains("1 log lines were dropped: disk full", output.Text, StringComparison.Ordinal);
         Assert.DoesNotContain("lost\n", output.Text, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void LogWriter_drops_lines_instead_of_blocking_callers_when_the_output_is_blocked()
+    public async Task LogWriter_drops_lines_instead_of_blocking_callers_when_the_output_is_blocked()
     {
         using var output = new FakeOutputStream();
         output.Gate.Reset();
         var writer = new LogWriter(() => output);
         var line = new string('x', 1000);
         writer.Write(line);
-        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, WaitTimeout));
+        await Polling.UntilAsync(() => output.HasBeenCalled);
         // This loop would never finish if the blocked output stream also blocked the callers of Write.
         for (var i = 1; i < 2000; i++)
             writer.Write(line);
@@ -66,13 +67,13 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogWriter_buffers_audit_entries_up_to_a_separate_limit_and_reports_drops_without_waiting_for_a_write()
+    public async Task LogWriter_buffers_audit_entries_up_to_a_separate_limit_and_reports_drops_without_waiting_for_a_write()
     {
         using var output = new FakeOutputStream();
         output.Gate.Reset();
         var writer = new LogWriter(() => output);
         writer.Write("first");
-        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, WaitTimeout));
+        await Polling.UntilAsync(() => output.HasBeenCalled);
         writer.Write(new string('x', LogWriter.MaxBufferedChars));
         var entry = new string('a', LogWriter.MaxAuditChars / 16 - 1);
         for (var i = 0; i < 17; i++)
@@ -80,7 +81,7 @@ public sealed class LogWriterTests
         Assert.Equal(1, writer.Dropped);
         Assert.True(writer.HasAuditBacklog);
         output.Gate.Set();
-        Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("too slow\n", StringComparison.Ordinal), WaitTimeout));
+        await Polling.UntilAsync(() => output.Text.EndsWith("too slow\n", StringComparison.Ordinal));
         Assert.Equal(16, output.Text.Split('\n').Count(line => line == entry));
         Assert.False(writer.HasAuditBacklog);
     }

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using Akka.Actor;
 using Akka.Configuration;
@@ -32,9 +31,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         IAsyncLifetime,
         INoImplicitSender
 {
-    /// <summary>
-    /// The timeout of every wait, in milliseconds. The value is generous because other tests may saturate the machine.
-    /// </summary>
+    /// <summary>A request timeout in milliseconds that is generous, because other tests may saturate the machine.</summary>
     protected const int TimeoutMs = 60_000;
 
     /// <summary>The request timeout in milliseconds for a node that has a quorum. It includes time for a failover.</summary>
@@ -67,14 +64,18 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(25);
 
-    private static readonly FirecloudClientOptions ClientOptions = new() { OperationTimeout = Timeout, QuorumGrace = Timeout };
+    private static readonly FirecloudClientOptions ClientOptions = new()
+    {
+        OperationTimeout = TimeSpan.FromMilliseconds(TimeoutMs),
+        QuorumGrace = TimeSpan.FromMilliseconds(TimeoutMs),
+    };
 
     private readonly Dictionary<int, TestProbe> _probes = [];
     private ActorSystem? _clientSystem;
     private InProcessCluster? _cluster;
 
-    /// <inheritdoc cref="TimeoutMs"/>
-    protected static TimeSpan Timeout => TimeSpan.FromMilliseconds(TimeoutMs);
+    /// <summary>Gets the timeout of every wait.</summary>
+    protected static TimeSpan Timeout => Polling.Timeout;
 
     /// <summary>Gets the indexes of the nodes that are running.</summary>
     protected int[] LiveNodes => [.. Cluster.RunningNodes];
@@ -326,35 +327,28 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     // members appear unreachable. Retrying is safe because a refused request has no effect.
     private static async Task<OperationResult> ExpectDoneAsync(Func<Task<OperationResult>> send)
     {
-        var clock = Stopwatch.StartNew();
-        var result = await send();
-        while (
-            result is { Kind: ResultKind.Refused, Reason: RefusalCode.NoQuorum } && clock.ElapsedMilliseconds < RequestTimeoutMs
-        )
-        {
-            await Task.Delay(PollInterval);
-            result = await send();
-        }
+        OperationResult result = default;
+        await Polling.UntilAsync(
+            async () => (result = await send()) is not { Kind: ResultKind.Refused, Reason: RefusalCode.NoQuorum },
+            () => $"{result.Message}"
+        );
         Assert.True(result.Kind == ResultKind.Done, $"{result.Kind}: {result.Message}");
         return result;
     }
 
-    // Asserts that a request is refused within one second and reports the expected number of reachable votes. A slow refusal or a
-    // different vote count is retried, because a busy machine can cause both.
-    private async Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
+    // Asserts that a request is refused without waiting for its timeout, and reports the expected number of reachable votes. A
+    // different vote count is retried, because a busy machine can cause it.
+    private Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
     {
-        for (var total = Stopwatch.StartNew(); ; await Task.Delay(PollInterval))
+        OperationResult result = default;
+        return Polling.UntilAsync(IsRefusedAsync, () => $"{result.Message}");
+
+        async Task<bool> IsRefusedAsync()
         {
-            var attempt = Stopwatch.StartNew();
-            var result = await SendAsync(node, "refused", operation);
+            result = await SendAsync(node, "refused", operation, (int)Polling.LongTimeout.TotalMilliseconds);
             Assert.Equal((ResultKind.Refused, RefusalCode.NoQuorum, 3), (result.Kind, result.Reason, result.VotesNeeded));
             Assert.Contains($"{result.VotesReachable} of the 3 required votes", result.Message, StringComparison.Ordinal);
-            if (result.VotesReachable == votesReachable && attempt.ElapsedMilliseconds < 1000)
-                return;
-            Assert.True(
-                total.ElapsedMilliseconds < RequestTimeoutMs,
-                $"The last refusal took {attempt.ElapsedMilliseconds} ms: {result.Message}"
-            );
+            return result.VotesReachable == votesReachable;
         }
     }
 

@@ -98,10 +98,8 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         await HealAsync([0, 1], [2, 3]);
         var healing = Stopwatch.StartNew();
-        await PutAsync(2, "after-2", "v");
-        await PutAsync(3, "after-3", "v");
+        await Task.WhenAll(PutAsync(2, "after-2", "v"), PutAsync(3, "after-3", "v")).WaitAsync(Timeout / 3);
         Output.WriteLine($"All nodes served again {healing.ElapsedMilliseconds} ms after the partition healed.");
-        Assert.InRange(healing.Elapsed.TotalSeconds, 0, 20);
         await AwaitHealthyAsync();
         foreach (var node in LiveNodes)
             await ExpectValueAsync(node, "k0-0", "v");

@@ -1,9 +1,9 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Native;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Native;
@@ -85,13 +85,12 @@ public sealed class TextClientTests : IDisposable
     }
 
     [Fact]
-    public void TextClient_fails_before_the_timeout_when_all_servers_return_a_failure()
+    public async Task TextClient_fails_before_the_timeout_when_all_servers_return_a_failure()
     {
         foreach (var server in _servers)
             server.Response = "FL [ID]";
-        var startTimestamp = Stopwatch.GetTimestamp();
-        Assert.Null(Get(CreateClient()));
-        Assert.True(Stopwatch.GetElapsedTime(startTimestamp).TotalMilliseconds < LongTimeoutMs / 2);
+        var client = CreateClient((int)Polling.LongTimeout.TotalMilliseconds);
+        Assert.Null(await Task.Run(() => Get(client)).WaitAsync(Polling.Timeout));
         Assert.All(_servers, s => Assert.NotEmpty(s.Received));
     }
 

@@ -2,6 +2,7 @@ using System.Text;
 using Firecloud.Client;
 using Firecloud.Persistence;
 using Firecloud.Testing;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using NSubstitute;
 using Xunit;
@@ -56,9 +57,12 @@ public sealed class JournalWriterTests : IAsyncLifetime
         await AppendAllAsync(2).WaitAsync(TimeSpan.FromSeconds(30));
         Assert.Equal(3, _transactions);
 
-        var single = AppendAsync(writer, "a", 2, "a").WaitAsync(TimeSpan.FromSeconds(30));
-        while (await Task.WhenAny(single, Task.Delay(1)) != single)
+        var single = AppendAsync(writer, "a", 2, "a");
+        await Polling.UntilAsync(() =>
+        {
             time.Advance(TimeSpan.FromMilliseconds(10));
+            return single.IsCompleted;
+        });
         await single;
 
         Task AppendAllAsync(long sequenceNr) =>

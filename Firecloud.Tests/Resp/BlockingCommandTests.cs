@@ -363,8 +363,11 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     private async Task<string?> ReadWhileTickingAsync(RespTestClient client)
     {
         var response = client.ReadAsync();
-        for (; !response.IsCompleted; await Task.Delay(10))
+        await Polling.UntilAsync(() =>
+        {
             _time.Advance(TimeSpan.FromMilliseconds(WaitQueues.TickMs));
+            return response.IsCompleted;
+        });
         return await response;
     }
 

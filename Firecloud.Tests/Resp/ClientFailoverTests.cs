@@ -172,8 +172,7 @@ public sealed class ClientFailoverTests
 
         // The announcement demotes the node, and its servers keep running.
         cluster.Nodes.System(1).ActorSelection($"/user/{ActorNames.Node}").Tell(new AnnounceShutdown());
-        for (var clock = Stopwatch.StartNew(); await probe.PipelineAsync(["PING"]) is ["+PONG"]; await DelayAsync(clock.Elapsed))
-            Assert.True(clock.Elapsed.TotalSeconds < 30, "The connection is still open.");
+        await UntilAsync(async () => await probe.PipelineAsync(["PING"]) is not ["+PONG"], "The connection is still open.");
 
         Assert.Equal("+QUEUED", await client.ExecuteAsync("INCR", "counter"));
         Assert.Equal("[:1]", await client.ExecuteAsync("EXEC"));

@@ -208,14 +208,14 @@ public sealed class CommandGroupTests(ScriptServerFixture fixture)
         do
         {
             await cluster.PartitionAsync([1], [0, 2], heal: true);
-            while (await client.ExecuteAsync("SET", "data", "old") != "+OK") { }
+            await Polling.UntilAsync(async () => await client.ExecuteAsync("SET", "data", "old") == "+OK");
             await cluster.PartitionAsync([1], [0, 2]);
         } while (!(await client.ExecuteAsync("SET", "data", "new")).StartsWith("-UNKNOWN", StringComparison.Ordinal));
         Assert.All(await client.PipelineAsync(["PUBLISH", "ready", "1"], ["SET", "ready", "1"], ["SCAN", "0"]), response =>
             Assert.Contains("An earlier write of this connection", response, StringComparison.Ordinal)
         );
         await cluster.PartitionAsync([1], [0, 2], heal: true);
-        while (await client.ExecuteAsync("SET", "ready", "1") != "+OK") { }
+        await Polling.UntilAsync(async () => await client.ExecuteAsync("SET", "ready", "1") == "+OK");
         Assert.Equal("\"1\"", await client.ExecuteAsync("GET", "ready"));
     }
 

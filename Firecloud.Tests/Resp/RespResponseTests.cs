@@ -82,15 +82,13 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         // A refused transaction removes its locks in the background, which can keep this small gateway full for a moment.
         async Task<string[]> PipelineAsync(string[][] commands)
         {
-            using var deadline = new CancellationTokenSource(TimeSpan.FromSeconds(10));
-            while (true)
+            string[] replies = [];
+            await Polling.UntilAsync(async () =>
             {
-                string[] replies = [.. await client.PipelineAsync(commands)];
-                if (
-                    replies.Any(reply => !reply.StartsWith("-BUSY", StringComparison.Ordinal)) || deadline.IsCancellationRequested
-                )
-                    return replies;
-            }
+                replies = [.. await client.PipelineAsync(commands)];
+                return replies.Any(reply => !reply.StartsWith("-BUSY", StringComparison.Ordinal));
+            });
+            return replies;
         }
     }
 

@@ -3,9 +3,11 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Connections;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -154,10 +156,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
             .SelectMany(b => b)
             .ToArray();
         await slow.SendAsync(gets);
-        for (var deadline = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
-        {
-            Assert.True(DateTime.UtcNow < deadline, "The server did not disconnect the slow client within 30 s.");
-        }
+        await Polling.UntilAsync(() => cluster.Resp(0).ClientCount <= 1, "The server did not disconnect the slow client.", 30);
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
@@ -249,10 +248,18 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Idle_timeout_closes_an_idle_connection()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 200 ms", 2, 1);
-        await using var client = await cluster.ConnectAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 200 ms", 1);
+        var time = new FakeTimeProvider();
+        await using var server = await RespServer.StartAsync(cluster.System(0), cluster.Node(0), time: time);
+        await using var client = await RespTestClient.ConnectAsync(server.Address.Port);
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
-        Assert.Null(await client.ReadAsync());
+        var response = client.ReadAsync();
+        await Polling.UntilAsync(() =>
+        {
+            time.Advance(TimeSpan.FromMilliseconds(200));
+            return response.IsCompleted;
+        });
+        Assert.Null(await response);
     }
 
     [Fact]
@@ -283,8 +290,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         var (server, clientPort) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
-        for (var deadline = DateTime.UtcNow.AddSeconds(30); !await IsKeepAliveEnabledAsync(); await Task.Delay(20))
-            Assert.True(DateTime.UtcNow < deadline, "TCP keepalive is not enabled on the server socket.");
+        await Polling.UntilAsync(IsKeepAliveEnabledAsync, "TCP keepalive is not enabled on the server socket.");
 
         async Task<bool> IsKeepAliveEnabledAsync() =>
             (await File.ReadAllLinesAsync("/proc/net/tcp"))

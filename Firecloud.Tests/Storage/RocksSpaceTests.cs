@@ -1,6 +1,5 @@
 // Verifies that the store automatically reclaims the disk space of deleted records, and that deleted records do not slow down
 // later operations.
-using System.Diagnostics;
 using System.Text;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Clusters;
@@ -33,14 +32,7 @@ public sealed class RocksSpaceTests : IDisposable
             store.RemoveTombstone(shard, key);
         await store.SyncAsync();
         Assert.Equal(0, store.Count);
-        for (var stopwatch = Stopwatch.StartNew(); GetSizeOnDisk() > before / 4; await Task.Delay(50))
-        {
-            Assert.True(
-                stopwatch.Elapsed < TimeSpan.FromMinutes(1),
-                $"The store still uses {GetSizeOnDisk()} of the original {before} bytes after {stopwatch.Elapsed}."
-            );
-            store.Poll();
-        }
+        await UntilShrunkAsync(store, GetSizeOnDisk, before / 4);
     }
 
     // Every blob file keeps some live values, so the store must copy those values before it can delete any file.
@@ -62,11 +54,7 @@ public sealed class RocksSpaceTests : IDisposable
                     await store.SyncAsync();
             }
         }
-        for (var stopwatch = Stopwatch.StartNew(); store.GetSize().SizeBytes > 24 << 20; await Task.Delay(20))
-        {
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {store.GetSize().SizeBytes} bytes.");
-            store.Poll();
-        }
+        await UntilShrunkAsync(store, () => store.GetSize().SizeBytes, 24 << 20);
         Assert.True(store.GetSize().SizeBytes > 300 * (12 << 10), "The size must include the blob files.");
         store.Dispose();
         store = _fixture.Open();
@@ -95,11 +83,7 @@ public sealed class RocksSpaceTests : IDisposable
         foreach (var i in Enumerable.Range(0, 50).Where(i => !keepsSome || i % 10 != 0))
             StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(2, null));
         await store.SyncAsync();
-        for (var stopwatch = Stopwatch.StartNew(); store.GetSize().SizeBytes > 4 << 20; await Task.Delay(20))
-        {
-            Assert.True(stopwatch.Elapsed.TotalSeconds < 30, $"The store still uses {store.GetSize().SizeBytes} bytes.");
-            store.Poll();
-        }
+        await UntilShrunkAsync(store, () => store.GetSize().SizeBytes, 4 << 20);
     }
 
     [Fact]
@@ -183,6 +167,16 @@ public sealed class RocksSpaceTests : IDisposable
         store.Poll();
         Assert.Equal("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
     }
+
+    private static Task UntilShrunkAsync(RocksRecordStore store, Func<long> getBytes, long maxBytes) =>
+        Polling.UntilAsync(
+            () =>
+            {
+                store.Poll();
+                return getBytes() <= maxBytes;
+            },
+            () => $"The store still uses {getBytes()} bytes, but at most {maxBytes} are expected."
+        );
 
     private static async Task WriteAsync(RocksRecordStore store, int keys, Func<int, Firecloud.Protocol.Model.Record> record)
     {

@@ -2,6 +2,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Testing;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Testing;
@@ -174,9 +175,9 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         await using var cluster = await FirecloudTestCluster.StartAsync();
         await cluster.StopNodeAsync(0);
         var client = cluster.Client.WithTimeout(TimeSpan.FromMilliseconds(100));
-        using var timeout = new CancellationTokenSource(WaitTimeout);
-        while (await client.GetAsync("k", timeout.Token).AsResult() is not Refused<Entry?> { Reason: RefusalReason.Unavailable })
-            timeout.Token.ThrowIfCancellationRequested();
+        await Polling.UntilAsync(async () =>
+            await client.GetAsync("k").AsResult() is Refused<Entry?> { Reason: RefusalReason.Unavailable }
+        );
         await cluster.HealAsync();
         Assert.Equal(1, await cluster.Client.IncrementAsync("k"));
     }

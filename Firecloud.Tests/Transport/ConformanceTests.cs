@@ -55,12 +55,11 @@ public class ConformanceTests(ITestOutputHelper output)
             var watch = Stopwatch.StartNew();
             for (var i = 0; i < count; i++)
                 recorder.Tell(body);
-            while (b.Received.Count < count && watch.Elapsed < UdpSystem.Timeout)
-                await Task.Delay(1);
-            Assert.True(
-                b.Received.Count == count,
-                $"{b.Received.Count} of {count} messages of {size} B; {await a.GetPeerStatistics(b)}"
+            await Polling.UntilAsync(
+                () => b.Received.Count >= count,
+                () => $"{b.Received.Count} of {count} messages of {size} B; {a.GetPeerStatistics(b).Result}"
             );
+            Assert.Equal(count, b.Received.Count);
             output.WriteLine(
                 $"{size} B: {count / watch.Elapsed.TotalSeconds:0} msg/s, {count * (double)size / watch.Elapsed.TotalSeconds / 1e6:0} MB/s"
             );

@@ -7,7 +7,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport;
 
-[Collection("Exclusive")]
+[Collection("Exclusive"), Trait("Category", "Latency")]
 public class HeadOfLineBlockingTests(ITestOutputHelper output)
 {
     private const int ChunkBytes = 48 << 10;

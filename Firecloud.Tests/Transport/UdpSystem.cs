@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Xunit;
@@ -55,7 +56,7 @@ internal sealed class UdpSystem : IAsyncDisposable
         """;
 
     /// <summary>The max time to wait for an event. It is generous because tests run in parallel on a busy machine.</summary>
-    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
+    public static readonly TimeSpan Timeout = Polling.Timeout;
 
     private UdpSystem(ActorSystem system)
     {

@@ -15,9 +15,11 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport;
 
-[Collection("Exclusive")]
+[Collection("Exclusive"), Trait("Category", "Latency")]
 public sealed class WallClockTests(ITestOutputHelper output)
 {
+    private static readonly TimeSpan MaxResponseTime = TimeSpan.FromSeconds(3) * Polling.TimeFactor;
+
     [Fact]
     public async Task Transport_detects_a_peer_crash_within_600_ms()
     {
@@ -29,13 +31,10 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await b.Manage(new Crash());
         await Polling.UntilAsync(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
         output.WriteLine($"The crash was detected after {watch.ElapsedMilliseconds} ms");
-        Assert.True(
-            watch.ElapsedMilliseconds < 600,
-            $"Detecting the crash took {watch.ElapsedMilliseconds} ms, but the limit is 600 ms."
-        );
+        LatencyAssert.Below(watch.Elapsed, limitMs: 600, "Detecting the crash");
         await b.System.Terminate();
         await using var restarted = Start(b.Address.Port!.Value);
-        var elapsed = await a.AskUntilResponse(restarted, TimeSpan.FromSeconds(3));
+        var elapsed = await a.AskUntilResponse(restarted, MaxResponseTime);
         output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
         await Polling.UntilAsync(() => events.Last() is PeerReachable, "PeerReachable", 2);
     }
@@ -71,12 +70,9 @@ public sealed class WallClockTests(ITestOutputHelper output)
             2
         );
         output.WriteLine($"The peers were reachable again after {watch.ElapsedMilliseconds} ms");
-        Assert.True(
-            watch.ElapsedMilliseconds < 400,
-            $"Recovering from the partition took {watch.ElapsedMilliseconds} ms, but the limit is 400 ms."
-        );
-        await a.AskUntilResponse(b, TimeSpan.FromSeconds(3));
-        await b.AskUntilResponse(a, TimeSpan.FromSeconds(3));
+        LatencyAssert.Below(watch.Elapsed, limitMs: 400, "Recovering from the partition");
+        await a.AskUntilResponse(b, MaxResponseTime);
+        await b.AskUntilResponse(a, MaxResponseTime);
         Assert.Equal(before, (await a.GetPeerStatistics(b)).Associations);
         Assert.Empty(b.Received);
     }
@@ -109,7 +105,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         }).Start();
         await done.Task;
         await Task.WhenAll(busyTasks);
-        await a.AskUntilResponse(b, TimeSpan.FromSeconds(3));
+        await a.AskUntilResponse(b, MaxResponseTime);
         Assert.Empty(fromA);
         Assert.Empty(fromB);
     }
@@ -124,10 +120,11 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var watch = Stopwatch.StartNew();
         var task = transport.Associate(new Address("udp", "test", "127.0.0.1", ((IPEndPoint)silent.Client.LocalEndPoint!).Port));
         var error = await Assert.ThrowsAsync<InvalidAssociationException>(() => task);
-        var elapsedMs = watch.ElapsedMilliseconds;
+        watch.Stop();
         await transport.Shutdown();
         Assert.Contains("no response within", error.Message, StringComparison.Ordinal);
-        Assert.InRange(elapsedMs, 500, 1_500);
+        Assert.True(watch.ElapsedMilliseconds >= 500, "Connecting failed before its timeout.");
+        LatencyAssert.Below(watch.Elapsed, limitMs: 1500, "Connecting");
     }
 
     private static UdpSystem Start(int port = 0) => UdpSystem.Start(port, UdpSystem.FailureDetection);

@@ -257,18 +257,16 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
 
     private async Task UntilRoutedAsync(int from, int to, bool relayed)
     {
-        var watch = System.Diagnostics.Stopwatch.StartNew();
-        while (true)
-        {
-            var peer = await _nodes[from].GetPeerStatistics(_nodes[to]);
-            if (peer.RouteKnown && peer.Relays.Count > 0 == relayed)
-                return;
-            Assert.True(
-                watch.Elapsed < UdpSystem.Timeout,
-                $"The route from {from} to {to} did not change in time. Its relays are [{string.Join(", ", peer.Relays)}]."
-            );
-            await Task.Delay(20);
-        }
+        var relays = "";
+        await Polling.UntilAsync(
+            async () =>
+            {
+                var peer = await _nodes[from].GetPeerStatistics(_nodes[to]);
+                relays = string.Join(", ", peer.Relays);
+                return peer.RouteKnown && peer.Relays.Count > 0 == relayed;
+            },
+            () => $"The route from {from} to {to} did not change. Its relays are [{relays}]."
+        );
     }
 
     private static string FormatSessionCounts(TransportStatistics statistics) =>

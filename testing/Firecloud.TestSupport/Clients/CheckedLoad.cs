@@ -4,6 +4,7 @@ using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.TestSupport.Clients;
@@ -131,14 +132,14 @@ internal sealed class CheckedLoad
         _isBursting = false;
     }
 
-    // This loop needs no deadline, because every operation ends within the client's timeout.
-    private async Task AwaitOperationsAsync(int count)
+    private Task AwaitOperationsAsync(int count)
     {
-        var target = Operations + count;
-        while (Operations < target)
+        return Polling.UntilIncreasedAsync(GetOperations, count);
+
+        long GetOperations()
         {
             Assert.False(_running.All(client => client.IsCompleted), "All clients stopped before the operations completed.");
-            await Task.Delay(2);
+            return Operations;
         }
     }
 

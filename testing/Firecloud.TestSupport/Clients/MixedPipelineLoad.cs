@@ -4,9 +4,9 @@
 // The search for a serial order is exponential in the number of concurrent requests. The clients therefore work in small teams,
 // and each team moves to a new group of keys after a few pipelines. No request spans groups, so each group is checked separately.
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net.Sockets;
 using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.TestSupport.Clients;
@@ -31,8 +31,9 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     private const int ClientsPerTeam = 5;
     private const int PipelinesPerGroup = 15;
     private const int MaxDepth = 5;
+    private const int TimeoutSeconds = 90;
 
-    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(TimeoutSeconds) * Polling.TimeFactor;
     private static readonly TimeSpan Backoff = TimeSpan.FromMilliseconds(50);
     private static readonly string[] RefusalPrefixes = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY", "LOADING"];
 
@@ -89,11 +90,8 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     }
 
     /// <summary>Waits after a burst until every request has received a reply or has lost its connection.</summary>
-    public async Task UntilIdleAsync()
-    {
-        while (Volatile.Read(ref _pipelinesInFlight) > 0)
-            await Task.Delay(10);
-    }
+    public Task UntilIdleAsync() =>
+        Polling.UntilAsync(() => Volatile.Read(ref _pipelinesInFlight) == 0, "the load is idle", TimeoutSeconds);
 
     // Removes write-only requests whose outcome is unknown and whose values no client has read. If a serial order exists with
     // such a request, one also exists without it.
@@ -132,17 +130,14 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         return result.Steps;
     }
 
-    private async Task WaitForPipelinesAsync(int count)
+    private Task WaitForPipelinesAsync(int count)
     {
-        var (target, clock) = (Volatile.Read(ref _donePipelines) + count, Stopwatch.StartNew());
-        for (var last = 0; Volatile.Read(ref _donePipelines) is var done && done < target; last = done)
+        return Polling.UntilIncreasedAsync(GetDonePipelines, count, TimeoutSeconds);
+
+        long GetDonePipelines()
         {
-            if (Array.Find(_clients, client => client.IsFaulted) is { } failed)
-                await failed;
-            if (done > last)
-                clock.Restart();
-            Assert.True(clock.Elapsed < Timeout, $"No pipeline has succeeded for {Timeout}.");
-            await Task.Delay(10);
+            Array.Find(_clients, client => client.IsFaulted)?.GetAwaiter().GetResult();
+            return Volatile.Read(ref _donePipelines);
         }
     }
 
@@ -177,12 +172,12 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         await using var connection = new Connection(this);
         foreach (var group in _history.Select(entry => entry.Group).Distinct().ToList())
         {
-            var (read, clock) = (CreateRequests(group, Random.Shared).ReadAll(), Stopwatch.StartNew());
-            while (!await connection.TrySendAsync(FindPort(0), group, [read]))
-            {
-                Assert.True(clock.Elapsed < Timeout, $"The keys of {group} could not be read for {Timeout}.");
-                await Task.Delay(Backoff);
-            }
+            var read = CreateRequests(group, Random.Shared).ReadAll();
+            await Polling.UntilAsync(
+                () => connection.TrySendAsync(FindPort(0), group, [read]),
+                () => $"The keys of {group} could not be read.",
+                TimeoutSeconds
+            );
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using Firecloud.TestSupport.Clusters;
 
 namespace Firecloud.TestSupport.Clients;
 
@@ -8,8 +9,6 @@ namespace Firecloud.TestSupport.Clients;
 /// </summary>
 internal sealed class RespTestClient : IAsyncDisposable
 {
-    private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(60);
-
     private readonly RespClient _client;
 
     private RespTestClient(RespClient client) => _client = client;
@@ -52,7 +51,7 @@ internal sealed class RespTestClient : IAsyncDisposable
     /// <summary>Reads the next reply as text, or returns null if the server has closed the connection.</summary>
     public async Task<string?> ReadAsync()
     {
-        using var timeout = new CancellationTokenSource(ReadTimeout);
+        using var timeout = new CancellationTokenSource(Polling.Timeout);
         try
         {
             return (await _client.ReadAsync(timeout.Token))?.ToString();

@@ -19,7 +19,7 @@ namespace Firecloud.TestSupport.Clusters;
 /// <summary>A cluster whose nodes all run in the test process.</summary>
 internal sealed partial class InProcessCluster : IAsyncDisposable
 {
-    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromSeconds(60) * Polling.TimeFactor;
+    private static readonly TimeSpan DefaultTimeout = Polling.Timeout;
 
     private readonly string _host;
     private string _settings;
@@ -246,15 +246,16 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public async Task BeginMemberChangeAsync(int node, MemberRequest command)
     {
         var before = await Node(node).StatusAsync(DefaultTimeout);
-        var deadline = DateTime.UtcNow + DefaultTimeout;
+        AdminReply? reply = null;
         // Retry if the command is refused. On a busy machine, the node may briefly suspect that a required member is down.
-        while (
-            await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout) is { Done: false, IsUnknown: false } refusal
-        )
-        {
-            Assert.True(DateTime.UtcNow < deadline, refusal.Message);
-            await Task.Delay(50);
-        }
+        await Polling.UntilAsync(
+            async () =>
+            {
+                reply = await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout);
+                return reply.Done || reply.IsUnknown;
+            },
+            () => reply!.Message
+        );
         await UntilAsync(node, s => (s.Epoch, s.Revision) != (before.Epoch, before.Revision));
     }
 

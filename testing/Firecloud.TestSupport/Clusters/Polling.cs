@@ -19,6 +19,14 @@ internal static class Polling
     public static double TimeFactor { get; } =
         double.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_TEST_TIME_FACTOR") ?? "1", CultureInfo.InvariantCulture);
 
+    /// <summary>Gets the timeout for a task or request that is expected to complete.</summary>
+    public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(DefaultTimeoutSeconds * TimeFactor);
+
+    /// <summary>
+    /// Gets a timeout for an operation that must not wait for its timeout. If it does wait, <see cref="Timeout"/> expires first.
+    /// </summary>
+    public static TimeSpan LongTimeout { get; } = TimeSpan.FromMinutes(10);
+
     /// <summary>Delays the next poll by a quarter of the time already spent waiting, clamped to between 20 and 250 ms.</summary>
     public static Task DelayAsync(TimeSpan elapsed) =>
         Task.Delay(TimeSpan.FromMilliseconds(Math.Clamp(elapsed.TotalMilliseconds / 4, MinDelayMs, MaxDelayMs)));
@@ -41,15 +49,26 @@ internal static class Polling
     ) => UntilAsync(condition, () => description);
 
     /// <summary>Waits until a condition that sends requests is true, and describes the last state after a timeout.</summary>
-    public static Task UntilAsync(Func<Task<bool>> condition, Func<string> describe) =>
-        PollAsync(condition, describe, DefaultTimeoutSeconds, RequestIntervalMs);
+    public static Task UntilAsync(
+        Func<Task<bool>> condition,
+        Func<string> describe,
+        double timeoutSeconds = DefaultTimeoutSeconds
+    ) => PollAsync(condition, describe, timeoutSeconds, RequestIntervalMs);
+
+    /// <summary>Waits until a counter has grown by the given amount. The timeout restarts whenever the counter grows.</summary>
+    public static async Task UntilIncreasedAsync(Func<long> getCount, long amount, double timeoutSeconds = DefaultTimeoutSeconds)
+    {
+        var start = getCount();
+        for (var count = start; count < start + amount; count = getCount())
+            await UntilAsync(
+                () => getCount() > count,
+                () => $"The progress stopped at {count - start} of {amount}.",
+                timeoutSeconds
+            );
+    }
 
     /// <summary>Waits until a load generator has completed the given number of additional operations.</summary>
-    public static Task UntilOperationsAsync(CheckedLoad load, int count)
-    {
-        var target = load.Operations + count;
-        return UntilAsync(() => load.Operations >= target, $"The load did not complete {count} more operations.");
-    }
+    public static Task UntilOperationsAsync(CheckedLoad load, int count) => UntilIncreasedAsync(() => load.Operations, count);
 
     private static async Task PollAsync(Func<Task<bool>> condition, Func<string> describe, double timeoutSeconds, int intervalMs)
     {

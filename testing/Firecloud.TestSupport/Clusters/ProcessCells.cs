@@ -19,7 +19,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>The number of members of a cell.</summary>
     public const int CellSize = 4;
 
-    private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(90);
+    private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(90) * Polling.TimeFactor;
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);

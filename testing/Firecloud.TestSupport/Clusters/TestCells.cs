@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Xunit;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -15,7 +14,6 @@ internal static class TestCells
     public const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 300 ms";
 
     private const int CellSize = 4;
-    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
     /// <summary>Starts a cell's nodes, adds the cell to the cluster map and waits until all cells can reach it.</summary>
     public static async Task AddCellAsync(this InProcessCluster cluster, int cell)
@@ -121,17 +119,17 @@ internal static class TestCells
 
     private static async Task<AdminReply> RetryUntilDoneAsync(InProcessCluster cluster, int node, CellRequest command)
     {
-        var start = DateTime.UtcNow;
+        AdminReply? reply = null;
         var mayBeCommitted = false;
-        while (true)
+        await Polling.UntilAsync(TryExecuteAsync, () => reply!.Message);
+        return reply!;
+
+        async Task<bool> TryExecuteAsync()
         {
-            var reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout);
+            reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Polling.Timeout);
             // On a busy machine, the commit can time out and still succeed. The retries are then refused.
             mayBeCommitted |= reply.IsUnknown;
-            if (reply.Done || (mayBeCommitted && IsInstalled(command, cluster.Node(node).Configuration.Placement.Map)))
-                return reply;
-            Assert.True(DateTime.UtcNow - start < Timeout, reply.Message);
-            await Polling.DelayAsync(DateTime.UtcNow - start);
+            return reply.Done || (mayBeCommitted && IsInstalled(command, cluster.Node(node).Configuration.Placement.Map));
         }
     }
 
