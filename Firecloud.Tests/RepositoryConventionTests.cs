@@ -91,6 +91,30 @@ public partial class RepositoryConventionTests
         }
     }
 
+    // A limit on elapsed time fails on a busy machine, so the default run has none.
+    [Fact]
+    public void Only_latency_tests_assert_an_upper_limit_on_elapsed_time()
+    {
+        var tests = Sources.Where(s =>
+            Regex.IsMatch(s.Path, @"^(Firecloud\.\w*Tests|testing/Firecloud\.TestSupport)/(?!.*/LatencyAssert\.cs)")
+        );
+        foreach (var (path, lines) in tests)
+        {
+            var text = string.Join('\n', lines);
+            if (TimeLimit().Match(text) is { Success: true } limit)
+                Assert.Fail(
+                    $"{path} limits a time with '{limit.Value}'. Wait with Polling, or use LatencyAssert in a latency test."
+                );
+            if (Regex.IsMatch(text, @"LatencyAssert\.\w+\(|Trait\(""Category"", ""Latency""\)"))
+            {
+                Assert.True(
+                    Regex.IsMatch(text, @"\n\[Collection\(""Exclusive""\).*Trait\(""Category"", ""Latency""\)"),
+                    $"{path} measures latency. Put its class into the Exclusive collection and the Latency category."
+                );
+            }
+        }
+    }
+
     [Fact]
     public void Wire_format_document_lists_every_message_kind()
     {
@@ -155,6 +179,9 @@ public partial class RepositoryConventionTests
 
     [GeneratedRegex(@"\bpartial (?:class|struct|record|interface)(?: struct| class)? (\w+)")]
     private static partial Regex PartialClass();
+
+    [GeneratedRegex(@"Assert\.(True\([^;""]*([eE]lapsed|UtcNow|LongestMs)[^;"",]* <=? |InRange\([^;,]*([eE]lapsed|LongestMs))")]
+    private static partial Regex TimeLimit();
 
     [GeneratedRegex(@"^(?:##|\|) (\d+) [A-Z]")]
     private static partial Regex KindHeading();
