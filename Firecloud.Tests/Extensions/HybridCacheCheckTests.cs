@@ -40,10 +40,12 @@ public sealed class HybridCacheCheckTests
     [Fact]
     public void Eviction_exempts_the_keys_with_the_checked_prefix()
     {
-        var caches = new CacheKeys(["cache:"u8.ToArray()], []);
+        var record = new Firecloud.Protocol.Model.Record { Value = new byte[9], ExpiresAt = 1 };
 
-        Assert.True(caches.Contains("cache:tag"u8));
-        Assert.False(caches.Contains(Encoding.UTF8.GetBytes($"cache:{HybridCacheStorage.TagKeyPrefix}tag")));
+        Assert.True(CacheKeys.IsEvictable(new Key("cache:tag"u8.ToArray()), record));
+        Assert.False(
+            CacheKeys.IsEvictable(new Key(Encoding.UTF8.GetBytes($"cache:{HybridCacheStorage.TagKeyPrefix}tag")), record)
+        );
     }
 
     private sealed class ChangedCache(IDistributedCache backend, string prefix, bool forwardsToken) : HybridCache

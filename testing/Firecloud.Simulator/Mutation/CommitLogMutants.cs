@@ -121,7 +121,7 @@ internal static class CommitLogMutants
         Create(
             "ReadIgnoresMark",
             "A replica returns the record of a marked key.",
-            new Patch("[|Marks?.IsMarked(item.Key, stored.Record) == true|]", "false"),
+            new Patch("[|Marks.IsMarked(item.Key, stored.Record)|]", "false"),
             "Quorum_read_of_a_marked_key_is_redirected"
         ),
         Create(
@@ -133,7 +133,7 @@ internal static class CommitLogMutants
         Create(
             "PageIgnoresMarks",
             "A page omits the marked keys.",
-            new Patch("[|marks?.AddTo(records, request.Interval, order) ?? records|]", "records"),
+            new Patch("[|marks.AddTo(records, request.Interval, order)|]", "records"),
             "Page_lists_a_marked_key_that_has_no_record"
         ),
         Create(
