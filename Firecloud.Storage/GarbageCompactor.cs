@@ -39,7 +39,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
 
     public GarbageTotals Replaced => new(Interlocked.Read(ref _replacedBytes), Interlocked.Read(ref _replacedBlobBytes));
 
-    /// <summary>Gets the size of the garbage that no completed compaction covers, in bytes.</summary>
+    /// <summary>Gets the size of the garbage that no completed compaction has processed, in bytes.</summary>
     public long ReclaimableBytes => Replaced.Bytes - _compacted.Bytes + _expectedBytes;
 
     /// <summary>Gets the amount of garbage below which neither a compaction nor the end of a snapshot helps, in bytes.</summary>
@@ -69,7 +69,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
         {
             _expectedBytes = 0;
             var isDue = _hasUncountedGarbage && !(_sinceCompaction?.Elapsed < RetryInterval);
-            // Each compaction copies only the oldest blob files, so evictions in random order need several.
+            // Each compaction copies only the oldest blob files, so reclaiming randomly evicted values takes several compactions.
             var blobBytes = hasCaches ? directory.Blobs.CollectableBytes : 0;
             if (
                 isDue

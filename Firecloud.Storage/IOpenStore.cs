@@ -51,7 +51,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// Checks the disk space and performs periodic maintenance. This method must be called several times per second, even when
     /// nothing is written.
     /// </summary>
-    /// <param name="cacheMarginBytes">The part of the headroom that caches may not use, so that garbage must not need it.</param>
+    /// <param name="cacheMarginBytes">The part of the headroom that neither caches nor garbage may occupy.</param>
     /// <returns>The current disk space status.</returns>
     DiskSpaceStatus Poll(long cacheMarginBytes = 0);
 

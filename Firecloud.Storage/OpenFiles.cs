@@ -17,7 +17,7 @@ internal static class OpenFiles
     /// <summary>Gets the maximum number of table and blob files that a store keeps open.</summary>
     public static int StoreLimit { get; } = GetStoreLimit(GetLimit(), GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
 
-    /// <summary>Returns the store's share of the process limit, which is a quarter if the memory suffices.</summary>
+    /// <summary>Returns the store's share of the process's open file limit, which is a quarter if memory allows.</summary>
     public static int GetStoreLimit(long processLimit, long memoryBytes)
     {
         var share = processLimit == int.MaxValue ? StoreLimitIfUnknown : processLimit / 4;

@@ -187,7 +187,7 @@ internal sealed class RocksDirectory : IDisposable
     public ReserveBudget MeasureBudget() =>
         Space.IsFull ? Space.MeasureBudget(GetSize().SizeBytes, BufferedBytes, IsCompacting) : ReserveBudget.Unlimited;
 
-    /// <summary>Adds the changes of the headroom that the next flush and the running compaction will cause.</summary>
+    /// <summary>Returns the status with the headroom changes that the next flush and the running compaction will cause.</summary>
     public DiskSpaceStatus MeasurePendingChanges(DiskSpaceStatus space)
     {
         var capacityBytes = GetSize().SizeBytes + space.HeadroomBytes;

@@ -324,7 +324,7 @@ internal sealed class RocksRecordStore : IOpenStore
         };
         if (cacheMarginBytes > 0)
             status = _directory.MeasurePendingChanges(status);
-        // Even an exhausted store compacts, because nothing else returns the space of its deleted values.
+        // Even an exhausted store compacts, because only a compaction reclaims the space of deleted values.
         if (!budget.IsReadOnly)
         {
             var headroomBytes = Math.Max(0, status.SettledHeadroomBytes - cacheMarginBytes);

@@ -91,7 +91,7 @@ public partial class RepositoryConventionTests
         }
     }
 
-    // A limit on elapsed time fails on a busy machine, so the default run has none.
+    // Limits on elapsed time fail on a busy machine, so the default test run must not contain any.
     [Fact]
     public void Only_latency_tests_assert_an_upper_limit_on_elapsed_time()
     {

@@ -3,10 +3,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Refuses the writes of caches while the members that have space for them form no quorum.</summary>
+/// <summary>Refuses cache writes while the members that have space for them do not form a quorum.</summary>
 internal sealed class CacheAdmission
 {
-    // A member repeats its report more often than this.
+    // A member repeats its CachesFull report at a shorter interval than this.
     private const int ReportLifetimeMs = 600;
 
     private readonly long[] _fullUntilMs = new long[Votes.MaxMembers];

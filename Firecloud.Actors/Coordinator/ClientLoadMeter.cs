@@ -28,7 +28,7 @@ internal sealed class ClientLoadMeter(NodeContext node)
     }
 
     /// <summary>Records an attempt of a remote client.</summary>
-    /// <param name="remote">The request. It is skipped if it comes from another member, which has already recorded it.</param>
+    /// <param name="remote">The request. If another member forwarded it, only that member records it.</param>
     /// <param name="reply">The reply, or null if the request was forwarded to the shard owner.</param>
     public void OnRequestEnded(RemoteRequest remote, Reply? reply)
     {
@@ -44,7 +44,7 @@ internal sealed class ClientLoadMeter(NodeContext node)
         node.Load.Record(request with { Client = from.Address, IsFailure = reply is { Status: not ReplyStatus.Done } });
     }
 
-    // The wait for a named lock is not a delay of the node.
+    // A request that may wait for a named lock is recorded without a duration, because the node does not cause that wait.
     private static ServedRequest Describe(string user, Key key, Operation operation, TimeSpan duration) =>
         new(user, Commands[operation.Kind], key.Bytes, Client: null, operation.Update?.WaitMs > 0 ? TimeSpan.Zero : duration);
 }

@@ -292,7 +292,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Returns the members that have been sent the request.
+    // Returns the members to which the request was sent as deltas.
     private MemberSet SendDeltas(MemberSet members, ReplicaRequest request)
     {
         if (members.IsEmpty || request.ToDeltas() is not { } deltas)

@@ -7,7 +7,7 @@ namespace Firecloud.Actors.Coordinator;
 
 /// <summary>Adapts a coordinator to its load: paces large requests, and adjusts timeouts during an overload.</summary>
 /// <param name="system">The node's actor system.</param>
-/// <param name="contention">The signal for the pacing of large requests.</param>
+/// <param name="contention">The signal that decides whether large requests are paced.</param>
 internal sealed class LoadControl(ActorSystem system, Contention contention)
 {
     private readonly OverloadDetector _overload = new();

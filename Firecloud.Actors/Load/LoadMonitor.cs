@@ -4,11 +4,11 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 
-/// <summary>The requests of one user with one command since the node started.</summary>
+/// <summary>The totals for one user and one command since the node started.</summary>
 internal readonly record struct CommandTotals(string User, string Command, long Calls, long Failures, TimeSpan Duration);
 
 /// <summary>Records which users, commands and keys cause a node's load. Any thread may record and read.</summary>
-/// <param name="slowThreshold">The duration from which a request enters the slow log.</param>
+/// <param name="slowThreshold">The minimum duration of a request in the slow log.</param>
 /// <param name="time">The clock of the node.</param>
 internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
 {

@@ -5,7 +5,7 @@ namespace Firecloud.Actors.Load;
 
 /// <summary>A client request that a listener has completed.</summary>
 /// <param name="User">The name of a configured or built-in user.</param>
-/// <param name="Command">The name of the command. Each name keeps its counters, so a client must not choose it.</param>
+/// <param name="Command">The command name. A client must not control it, because each name has permanent counters.</param>
 /// <param name="Key">The first key, or null. It is a stored key, or a name in <see cref="Database"/>.</param>
 /// <param name="Client">The address of the client, which is formatted only for a slow request.</param>
 /// <param name="Duration">The time from the start of the request to its response.</param>
@@ -15,12 +15,12 @@ internal readonly record struct ServedRequest(string User, string Command, byte[
 
     public int Database { get; init; }
 
-    /// <summary>Gets a value indicating whether the request only groups others, which count the key.</summary>
+    /// <summary>Gets a value indicating whether this is an EXEC, which the per-key statistics omit.</summary>
     public bool IsGroup { get; init; }
 
     public bool IsFailure { get; init; }
 
-    /// <summary>Gets the part of the duration in which a script or an operation on a collection ran.</summary>
+    /// <summary>Gets the part of the duration that was spent running a script or a collection operation.</summary>
     public TimeSpan RunTime { get; init; }
 
     /// <summary>Gets the SHA-1 hash of the script, or null.</summary>

@@ -5,7 +5,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 
-/// <summary>Keeps the latest slow requests of each user in a queue of its own. This class is thread-safe.</summary>
+/// <summary>Keeps the latest slow requests in a separate queue for each user. This class is thread-safe.</summary>
 /// <param name="time">The clock of the node.</param>
 internal sealed class SlowLog(TimeProvider time)
 {

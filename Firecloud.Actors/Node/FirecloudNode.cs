@@ -159,7 +159,7 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the bounds of the time on which most members agree.</summary>
     internal ClusterTime ClusterTime => _context.ClusterTime;
 
-    /// <summary>Gets the upper bound of <see cref="ClusterTime"/>, with the wall clock's precision if that clock agrees.</summary>
+    /// <summary>Gets the upper bound of <see cref="ClusterTime"/>, which is the wall-clock time if the two agree.</summary>
     internal DateTimeOffset ClusterNow
     {
         get

@@ -111,7 +111,7 @@ internal sealed class DiskSpaceMonitor(
             frame.TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
     }
 
-    // A compaction may borrow most of the margin.
+    // The output of a running compaction is temporary, so it may occupy most of the cache margin.
     private bool IsFullForCaches(DiskSpaceStatus space) =>
         space.HeadroomBytes + Math.Min(space.CompactionOutputBytes, _cacheMarginBytes * 3 / 4) < _cacheMarginBytes;
 

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Actors.Runtime;
 
-/// <summary>The space of a store without the margin that caches must leave to other keys.</summary>
+/// <summary>The space in a store, excluding the margin that caches must leave free for other keys.</summary>
 /// <param name="CapacityBytes">The used and the free space.</param>
 /// <param name="FreeBytes">The free space, including the garbage that the store will reclaim. It can be negative.</param>
 internal sealed record CacheSpace(long CapacityBytes, long FreeBytes);
@@ -167,7 +167,7 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of Redis connections that were rejected, which is updated about once per second.</summary>
     public long RejectedConnections { get; internal set; }
 
-    /// <summary>Gets the bytes that the stores of the node's cell still offer to commits that do not shrink the data.</summary>
+    /// <summary>Gets the bytes that remain in the node's cell for commits that do not shrink the data.</summary>
     public long GrowthBudgetBytes { get; internal set; } = long.MaxValue;
 
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>

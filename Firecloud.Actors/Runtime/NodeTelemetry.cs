@@ -60,7 +60,7 @@ public static class NodeTelemetry
         Durations.Record(request.LatencyMicros / 1e6, tags);
     }
 
-    // The values of the labels are stable, so they must not follow the names of internal enumerations.
+    // Label values must stay stable, so they are not derived from the names of internal enum members.
     internal static string GetOperationTag(OperationKind kind) =>
         kind switch
         {

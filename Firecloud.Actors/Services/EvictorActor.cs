@@ -16,14 +16,14 @@ namespace Firecloud.Actors.Services;
 /// </summary>
 internal sealed class EvictorActor : ReceiveActor, IWithTimers
 {
-    // The census reads at most this many pages between two evictions.
+    // The census, which estimates the total size of the caches, reads at most this many pages between two evictions.
     private const int MaxCensusPages = 32;
 
-    // The pause after a census, which grows with the number of keys that it has read.
+    // The minimum pause after a census. The pause grows with the number of keys that the census read.
     private const int MinCensusRestMs = 1000;
     private const int KeysPerMsOfRest = 10;
 
-    // The next round must see the space that the previous one has freed, so it waits for longer than DiskSpaceMonitor does.
+    // Longer than the polling interval of DiskSpaceMonitor, so that each round sees the space that the previous one freed.
     private static readonly TimeSpan RoundInterval = TimeSpan.FromMilliseconds(300);
 
     private readonly Flow _flow = new("(evictor)", isUser: false);
@@ -51,7 +51,7 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    // The free space counts the deleted data that has not left the store yet.
+    // Deleted data counts as free space even before the store has reclaimed it.
     private long FreeBytes => _node.Counters.CacheSpace.FreeBytes + (_node.Counters.GarbagePages * CacheScan.PageBytes);
 
     protected override void PreStart() => Self.Tell(Tick.Instance, Self);
@@ -69,8 +69,8 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         Timers.StartSingleTimer(Tick.Instance, Tick.Instance, RoundInterval);
     }
 
-    // A disk needs a third of the space for deleted data and compactions. The members other than the owner keep less free, so
-    // that they evict only if their store is smaller.
+    // A disk needs a third of the space for deleted data and compactions. Members that own no shards keep less space free, so
+    // that they evict only if their store is smaller than the owner's.
     private long GetShortfallBytes(long availableBytes)
     {
         var targetBytes = availableBytes / (_node.Settings.Storage.IsOnDisk ? 3 : 5);
@@ -102,8 +102,8 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
             bytes -= batch.Sum(entry => entry.Bytes);
             var deleted = await DeleteAsync(batch);
             _node.Counters.EvictedKeys += deleted;
-            // Most deletes fail without a quorum, or if the local store is stale. Its free space then does not justify evicting
-            // the entries that follow.
+            // Most deletes fail if the quorum is lost or the local store is stale. In both cases, a local shortage of space does
+            // not justify evicting further entries.
             if (2 * deleted < batch.Count)
             {
                 _candidates = CreateScan();

@@ -99,7 +99,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // True if all garbage must be collected now, even at a high cost.
     private bool IsShortOfSpace => DiskSpaceStatus.MustRelease(GarbageBytes, HeadroomBytes);
 
-    // Eviction counts the garbage as free space, so it must not wait for the next full scan.
+    // Eviction counts garbage pages as free space, so their collection must not wait for the next full scan.
     private bool DelaysCaches => !node.Settings.Storage.Caches.IsEmpty && GarbageBytes > node.Counters.CacheSpace.FreeBytes / 8;
 
     private bool MustCancelBackups => IsShortOfSpace && GarbageBytes >= Math.Min(MinCancellationBytes, StoreBytes / 20);

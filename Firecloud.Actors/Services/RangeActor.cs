@@ -144,7 +144,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }
 
-    // While the log has a backlog, the notice is treated as lost, so that a client cannot displace other entries.
+    // The notice is dropped while the audit log has a backlog, so that a client cannot displace other audit entries.
     private bool TryAuditDeletion(RangeRequest notice, Caller caller)
     {
         if (_node.Settings.Security.Audit == AuditKind.Off)

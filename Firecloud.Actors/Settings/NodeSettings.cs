@@ -106,7 +106,7 @@ internal sealed class NodeSettings
     /// <summary>Gets the settings of the control plane.</summary>
     public ControlSettings Control { get; }
 
-    /// <summary>Gets the duration from which a request enters the slow log.</summary>
+    /// <summary>Gets the minimum duration of a request in the slow log.</summary>
     public TimeSpan SlowLogThreshold { get; }
 
     /// <summary>Gets the storage settings.</summary>

@@ -103,8 +103,8 @@ internal sealed class StorageSettings
     public RocksStoreOptions StoreOptions { get; }
 
     /// <summary>
-    /// Returns the part of a store's capacity that caches must leave to other keys, in bytes. It also takes the writes that are
-    /// in flight when the caches reach their limit, and on a disk their flush and a compaction.
+    /// Returns the part of a store's capacity that caches must leave free for other keys, in bytes. This margin also absorbs the
+    /// writes that are in flight when the caches reach their limit and, on a disk, their flush and a compaction.
     /// </summary>
     public long GetCacheMarginBytes(long capacityBytes)
     {
@@ -118,7 +118,7 @@ internal sealed class StorageSettings
     /// </summary>
     internal IReadOnlyList<string> GetMovedAsideDirectories() => IsOnDisk ? StoreDirectory.GetMovedAside(DataDirectory) : [];
 
-    /// <summary>Returns the number of compactions that a machine can run at a time. They get half of the processors.</summary>
+    /// <summary>Returns the maximum number of concurrent compactions, which may use half of the processors.</summary>
     internal static int GetParallelCompactions(int processors, long memoryBytes) =>
         (int)Math.Clamp(Math.Min(processors / 2, memoryBytes / MemoryBytesPerCompaction), 1, MaxParallelCompactions);
 

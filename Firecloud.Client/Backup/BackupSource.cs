@@ -5,7 +5,7 @@ namespace Firecloud.Client.Backup;
 
 /// <summary>The keys of a backup that have a prefix, as the source of a <see cref="Transfer"/>. They can be read once.</summary>
 /// <param name="reader">The backup.</param>
-/// <param name="prefix">The prefix of the keys' names.</param>
+/// <param name="prefix">The key name prefix.</param>
 /// <param name="stop">A token that cancels the reads.</param>
 internal sealed class BackupSource(BackupReader reader, byte[] prefix, CancellationToken stop) : ITransferSource
 {

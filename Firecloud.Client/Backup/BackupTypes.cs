@@ -65,7 +65,7 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// <summary>Returns a Put operation that recreates the record.</summary>
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };
 
-    /// <summary>Returns the record under a longer name in the same database.</summary>
+    /// <summary>Returns a copy of the record with a prefix prepended to its key name. The database is unchanged.</summary>
     internal BackupRecord PrependToName(byte[] prefix) =>
         prefix is []
             ? this

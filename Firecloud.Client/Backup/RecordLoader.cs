@@ -30,7 +30,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     public bool RestoresCell { get; init; }
 
     /// <summary>
-    /// Gets the thread-safe receiver of each key that is not written because it exists, or null to replace such keys.
+    /// Gets a thread-safe callback for each key that is skipped because it already exists, or null to overwrite existing keys.
     /// </summary>
     public Action<byte[]>? OnKept { get; init; }
 

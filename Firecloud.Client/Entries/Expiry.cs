@@ -38,7 +38,7 @@ public readonly record struct Expiry
     public static Expiry Keep { get; } = new(Kind.Keep);
 
     /// <summary>
-    /// Gets a value indicating whether the expiring value marks cached data as removed, so that a full store accepts its put. The
+    /// Gets a value indicating whether the value marks cached data as removed, in which case even a full store accepts it. The
     /// flag is part of this type, because it must pass through any decorator of <see cref="IFirecloudClient"/>.
     /// </summary>
     internal bool IsInvalidation { get; init; }

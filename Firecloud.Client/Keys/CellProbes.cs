@@ -2,7 +2,7 @@ using Firecloud.Client.Calls;
 
 namespace Firecloud.Client.Keys;
 
-/// <summary>Helps a health check to probe every cell (replica group).</summary>
+/// <summary>Provides the probes that a health check sends to every cell (replica group).</summary>
 internal static class CellProbes
 {
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromMilliseconds(500);

@@ -92,7 +92,7 @@ internal static class PrefixDeletion
         }
     }
 
-    // The nodes could not otherwise distinguish the deletion from single deletes, which they do not audit by default.
+    // Without this notice, the nodes would see only individual deletes, which they do not audit by default.
     private static async Task SendNoticeAsync(StoreOperations store, KeyRange range, CancellationToken stop)
     {
         var keys = DatabaseKeys.ToKeys(range.Database, range.Remaining);

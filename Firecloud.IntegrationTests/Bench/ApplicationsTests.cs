@@ -7,7 +7,7 @@ namespace Firecloud.IntegrationTests.Bench;
 public sealed class ApplicationsTests
 {
     [Fact]
-    public async Task Cost_is_the_growth_of_all_series_of_a_counter_per_job()
+    public async Task Cost_per_job_is_computed_from_the_increase_in_all_series_of_a_counter()
     {
         var bytes = 1000;
         var meter = new WorkMeter(() =>

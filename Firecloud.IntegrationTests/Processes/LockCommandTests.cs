@@ -17,7 +17,7 @@ public sealed class LockCommandTests
         Assert.True(completed.ExitCode == 7, $"{completed}");
         Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
-        // The sleep outlasts the wait for the holder, and keeps the holder's output open unless it is killed too.
+        // The sleep outlasts the test's timeout and keeps the holder's output open, so the test fails unless sleep is killed.
         var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 600");
         var key = Encoding.UTF8.GetString(LockNames.ToKey("job"u8));
         await Polling.UntilAsync(async () => holder.IsCompleted || (await cluster.GetAsync(0, key)).Value is not null);

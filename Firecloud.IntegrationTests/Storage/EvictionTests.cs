@@ -36,13 +36,13 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public Task Cache_writes_five_times_the_memory_limit_through_a_failover() => OverfillAsync(onDisk: false);
+    public Task Cache_can_write_five_times_the_memory_limit_despite_a_failover() => OverfillAsync(onDisk: false);
 
     [ConditionalFact(Needs.Mount)]
-    public Task Cache_writes_five_times_the_disk_capacity_through_a_failover() => OverfillAsync(onDisk: true);
+    public Task Cache_can_write_five_times_the_disk_capacity_despite_a_failover() => OverfillAsync(onDisk: true);
 
     [Fact]
-    public async Task Only_the_writes_of_a_cache_are_refused_if_its_entries_never_expire()
+    public async Task Only_cache_writes_are_refused_if_the_cache_entries_never_expire()
     {
         _cluster = await InProcessCluster.StartAsync([1], Settings);
         await _cluster.StartRespServerAsync(0);

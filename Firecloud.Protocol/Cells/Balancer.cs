@@ -19,7 +19,7 @@ internal sealed record BalancerPlan(IReadOnlyList<BalancerAction> Actions, strin
 /// <summary>A member that the balancer does not replace now, because it has not failed yet or there is an obstacle.</summary>
 internal sealed record MissingMember(int Cell, Member Member, bool HasFailed, Obstacle? Obstacle);
 
-/// <summary>The reason why a cell receives no command, with the member, zone or message that its kind refers to.</summary>
+/// <summary>The reason why a cell receives no command. Depending on the kind, the detail is a member, zone or message.</summary>
 internal sealed record Obstacle(ObstacleKind Kind, int Cell, string? Detail = null, int ShardCount = 0);
 
 internal enum ObstacleKind
@@ -51,7 +51,7 @@ internal sealed class Balancer(BalancerSurvey survey, BalancerHistory history)
         return new BalancerPlan(survey.Map.Balancer.Mode == BalancerMode.Running ? actions : [], decision);
     }
 
-    // Returns the missing members that are not replaced now, at most one of each cell.
+    // Returns the missing members that are not replaced now, at most one per cell.
     private List<MissingMember> PlanReplacements(List<BalancerAction> actions)
     {
         var remaining = new List<MissingMember>();

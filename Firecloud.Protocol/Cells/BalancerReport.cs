@@ -59,7 +59,7 @@ internal sealed class BalancerReport(ClusterMap map)
         };
     }
 
-    // An obstacle to the choice of a spare is a clause that follows "because". The others are sentences.
+    // Returns a clause to follow "because" if the obstacle prevents choosing a spare, and a full sentence otherwise.
     private static string Describe(Obstacle obstacle)
     {
         var (kind, cell, detail, shardCount) = obstacle;

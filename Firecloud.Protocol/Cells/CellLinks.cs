@@ -202,7 +202,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             return;
         _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
         var isRefresh = ++_rounds % RoundsPerRefresh == 0;
-        // A silent cell may have been removed, which only another cell can report. Its requests fail until the new map arrives.
+        // An unresponsive cell may have been removed, which only another cell can report. Requests fail until the map arrives.
         var needsMap = isRefresh || _links.Exists(link => link.Serving.IsEmpty);
         // Only one serving member is asked, in round-robin order, so that the cost does not grow with the number of cells.
         var refreshed = needsMap ? ++_mapRequests % Math.Max(1, _links.Sum(link => link.Serving.Count)) : -1;

@@ -3,7 +3,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <summary>The sources of a node's load during a recent interval of a few seconds.</summary>
 /// <param name="Users">The users with the most requests or the longest total duration.</param>
 /// <param name="Commands">The commands with the most requests or the longest total duration.</param>
-/// <param name="Keys">The same for keys, estimated from a sample of the requests.</param>
+/// <param name="Keys">The keys with the most requests or the longest total duration, estimated from a sample.</param>
 /// <param name="SlowRequests">The slowest recent request of each user and command, slowest first.</param>
 internal sealed record LoadStatus(
     IReadOnlyList<LoadEntry> Users,
@@ -12,7 +12,7 @@ internal sealed record LoadStatus(
     IReadOnlyList<SlowRequest> SlowRequests
 )
 {
-    /// <summary>The number of entries that a list selects by their rate, and the number of slow requests.</summary>
+    /// <summary>The maximum number of entries that each list selects by request rate, and of slow requests.</summary>
     public const int MaxEntries = 10;
 
     public static LoadStatus Empty { get; } = new([], [], [], []);
@@ -39,7 +39,7 @@ internal sealed record LoadStatus(
         return [.. totals.Where((total, rank) => rank < MaxEntries || longest.Contains(total))];
     }
 
-    /// <summary>Returns the slowest requests. One delays many others, so each kind of request appears once.</summary>
+    /// <summary>Returns the slowest request per user, command and script, because one slow request delays many others.</summary>
     public static SlowRequest[] SelectSlowest(IEnumerable<SlowRequest> requests) =>
         [
             .. requests

@@ -244,7 +244,7 @@ internal sealed record NodeStatus
     /// <summary>Gets a value indicating whether this node can currently serve requests.</summary>
     public required bool Serving { get; init; }
 
-    /// <summary>Gets a value indicating whether the cell keeps its remaining space for keys that belong to no cache.</summary>
+    /// <summary>Gets a value indicating whether the cell refuses cache writes to keep space for other keys.</summary>
     public bool RefusesCacheWrites { get; init; }
 
     /// <summary>Gets the health of this node.</summary>
@@ -317,7 +317,7 @@ internal sealed record NodeStatus
             && Members.Where(member => member is { Reachable: true, Voting: true, Full: false }).Sum(m => m.Votes) < VotesNeeded
         )
             return "Writes are refused, because too many stores are full.";
-        return RefusesCacheWrites ? "The writes of caches are refused, because eviction has not freed enough space." : null;
+        return RefusesCacheWrites ? "Cache writes are refused, because eviction has not freed enough space." : null;
     }
 
     /// <summary>Returns a human-readable progress message for each entry in <see cref="Transfers"/>.</summary>

@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>
 /// Tracks the B+-tree pages that a sequence of operations has read or still needs, and limits the operations' memory and work.
 /// </summary>
-/// <param name="cache">The shared cache, or null. Pages never change, so it needs no invalidation.</param>
+/// <param name="cache">The shared page cache, or null. Pages never change, so the cache needs no invalidation.</param>
 /// <param name="limits">The size limits of the cluster.</param>
 internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits limits)
 {

@@ -13,7 +13,7 @@ internal sealed class StreamCounter(StreamTree stream)
     /// <summary>Returns the state of a group after the delivery of its next entries.</summary>
     public StreamGroup Advance(StreamGroup group, StreamId[] ids)
     {
-        // A trim leaves no trace of the entries that the group has missed.
+        // If entries were trimmed before the group read them, their number is unknown.
         var read = IsBeforeFirstEntry(group) ? StreamGroup.UnknownCount : group.EntriesRead;
         var previous = group.LastId;
         foreach (var id in ids)

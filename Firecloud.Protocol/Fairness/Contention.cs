@@ -5,8 +5,8 @@ namespace Firecloud.Protocol.Fairness;
 /// uses this signal. Any thread may call the methods, because a race only starts or ends a pause early.
 /// </summary>
 /// <remarks>
-/// Each request protects its user for a short time, so the share of the time in which heavy work pauses is proportional to the
-/// rate of the other users' requests. All times are on the node's monotonic clock, in milliseconds.
+/// Each request protects its user for a short time, during which other users' heavy work pauses. The time spent in pauses is thus
+/// proportional to the protected user's request rate. All times are on the node's monotonic clock, in milliseconds.
 /// </remarks>
 internal sealed class Contention
 {
@@ -18,7 +18,7 @@ internal sealed class Contention
     private const int MaxProtectedMs = 4 * ReportIntervalMs;
     private const int MinReportedMs = 3 * ProtectedMsPerRequest;
 
-    // The lateness of the node's timer above which the node is short of processor time, and how long it is then protected.
+    // If the node's timer is later than MaxLateMs, the node is short of processor time, and heavy work pauses for StarvedMs.
     private const int MaxLateMs = 20;
     private const int StarvedMs = 5000;
 
@@ -44,8 +44,8 @@ internal sealed class Contention
     }
 
     /// <summary>
-    /// Protects a user whose request was slow for twice as long. A delayed user sends fewer requests, and would otherwise lose
-    /// its protection just when it needs it.
+    /// Protects the user of a slow request for twice the request's duration. A delayed user sends fewer requests, and would
+    /// otherwise lose the protection when it is needed most.
     /// </summary>
     public void OnCompleted(Flow flow, long durationMs, long nowMs)
     {
@@ -87,7 +87,7 @@ internal sealed class Contention
         private User _latest = new(0, long.MinValue, long.MinValue);
         private User _previous = new(0, long.MinValue, long.MinValue);
 
-        // The calls of one millisecond count once, because a single command can consist of many requests.
+        // Calls within the same millisecond count once, because a single command can consist of many requests.
         public void Protect(ulong id, long nowMs, int durationMs)
         {
             if (id != _latest.Id)

@@ -25,7 +25,7 @@ internal interface IScheduledRequest
 /// <param name="Bytes">The estimated number of bytes that the request moves.</param>
 /// <param name="IsFromReserve">True if the bytes count towards the principal's reserve instead of the shared window.</param>
 /// <param name="Size">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
-/// <param name="StartedMs">The time of the pacer's clock at which the request started.</param>
+/// <param name="StartedMs">The start time of the request, on the pacer's clock.</param>
 internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size, long StartedMs = 0);
 
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>

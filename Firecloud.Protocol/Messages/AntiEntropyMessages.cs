@@ -52,7 +52,7 @@ internal sealed record VersionsResponse(int From, ulong Nonce, IReadOnlyList<Key
 /// <param name="Keys">The keys whose records are requested.</param>
 internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> Keys);
 
-/// <summary>Contains the first of the requested records that exist, up to a limit on size and number.</summary>
+/// <summary>Contains the requested records that exist, truncated at a limit on size and number.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="Records">

@@ -103,7 +103,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
                 StoreUnaccepted?.Invoke(item.Key, item.Record!);
             else if (item.Operation == ReplicaOperation.Read)
                 items.Add(Read(item, request.From));
-            else if (item.Operation == ReplicaOperation.AcceptDelta) // DeltaResolver has replaced all that it could.
+            else if (item.Operation == ReplicaOperation.AcceptDelta) // DeltaResolver could not restore this value.
                 items.Add(new ReplicaResponseItem(ReplicaStatus.BaseMissing, item.CallId));
             else
                 items.Add(Handle(item));

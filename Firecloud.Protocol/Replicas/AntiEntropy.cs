@@ -215,7 +215,7 @@ internal sealed class AntiEntropy(
             _nextPassMs = _nowMs + PassBackoffFactor * (_nowMs - _passStart.StartedMs);
         Array.Clear(_missingRecords);
         Pass = null;
-        FinishComparison(limits.PauseMs); // The pass has made the sample obsolete.
+        FinishComparison(limits.PauseMs); // The repair pass has made the sample obsolete.
         _nextComparisonMs = 0;
     }
 
@@ -292,7 +292,7 @@ internal sealed class AntiEntropy(
         foreach (var entry in response.Records)
             StoreUnaccepted(entry.Key, entry.Stored.Record);
         _hasFetched |= response.Records.Count > 0;
-        // The response omits the keys that no longer exist, and those that follow its size limit.
+        // The response omits the keys that no longer exist, and those that did not fit within its size limit.
         var toFetch = _sample.ToFetch;
         var lastIndex = response.Records is [.., var last] ? toFetch.FindIndex(version => version.Key == last.Key) : -1;
         toFetch.RemoveRange(0, lastIndex >= 0 ? lastIndex + 1 : Math.Min(toFetch.Count, ReadBudget.MaxReads));

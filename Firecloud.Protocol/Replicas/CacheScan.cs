@@ -43,7 +43,7 @@ internal sealed class CacheScan(CacheKeys caches, int shards)
 
     /// <summary>Returns the next entries that may be evicted. The list can be empty before the scan is at its end.</summary>
     /// <param name="store">The store.</param>
-    /// <param name="wantedBytes">The size at which the batch ends.</param>
+    /// <param name="wantedBytes">The total entry size at which the batch is complete.</param>
     public List<EvictionCandidate> TakeBatch(IRecordStore store, long wantedBytes)
     {
         List<EvictionCandidate> batch = [];

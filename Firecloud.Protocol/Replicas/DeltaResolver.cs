@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="nowMicros">A monotonic clock, in microseconds.</param>
 internal sealed class DeltaResolver(IRecordStore store, int shards, Func<long> nowMicros)
 {
-    // A complete value needs no read, so a replica that waited for its disk to save traffic would fall behind. Slow reads of
-    // bases may therefore take only a quarter of the time, in bursts of 50 ms. Beyond that, the bases count as missing.
+    // Reading a base from disk can take longer than receiving the complete value, and make the replica fall behind. Slow reads
+    // may therefore take only a quarter of the replica's time, in bursts of 50 ms. Beyond that, the bases count as missing.
     private const long SlowReadMicros = 100;
     private const long ChargePerReadMicro = 4;
     private const long MaxAllowedDebtMicros = 200_000;

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Records the hashes that the local Merkle tree leaves have around the time of a request for remote hashes.</summary>
+/// <summary>Records the recent hashes of the local Merkle tree leaves while remote hashes are being requested.</summary>
 /// <remarks>
 /// Under load, two replicas never read their hashes at the same point in the sequence of writes. They normally apply the writes
 /// in the same order, though. A remote leaf whose hash is in the history has nothing to copy, so its records need not be read.

@@ -5,8 +5,8 @@ namespace Firecloud.Protocol.Replicas;
 
 /// <summary>Tracks which versions of a member's differing Merkle tree leaves have been received and compared.</summary>
 /// <remarks>
-/// The sample consists of the leaves in the member's first response. The last of them may need further responses. The member
-/// lists a leaf cyclically from wherever it has last stopped, and does not indicate the end.
+/// The sample consists of the leaves in the member's first response. The last leaf may need further responses. The member
+/// resumes a leaf where it last stopped, wraps around at the end, and does not signal when it has listed every key.
 /// </remarks>
 /// <param name="leaves">The requested leaves, in random order.</param>
 /// <param name="differingLeaves">The estimated number of leaves that differ in all shards.</param>
@@ -20,7 +20,7 @@ internal sealed class LeafSample((int Shard, int Leaf)[] leaves, double differin
     private readonly Queue<KeyVersion> _uncompared = new();
     private double _sampledLeaves = 1;
 
-    // The progress in the last leaf.
+    // The first key received for the last leaf. The leaf is complete when the listing wraps around to this key.
     private Key _firstKey;
     private Key? _lastKey;
     private bool _hasWrapped;
@@ -51,7 +51,7 @@ internal sealed class LeafSample((int Shard, int Leaf)[] leaves, double differin
     {
         get
         {
-            // The few records that an unfinished sample has found would be too imprecise a basis for the rest of their leaf.
+            // While more versions are expected, the few records found so far are not extrapolated to the rest of the last leaf.
             var unseenShare = IsLastLeafPartial && !NeedsMore ? (double)_unseenLocalKeys / (_seenKeys + _unseenLocalKeys) : 0;
             return (long)(Missing * differingLeaves / (_sampledLeaves - unseenShare));
         }

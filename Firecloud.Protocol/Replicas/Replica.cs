@@ -137,7 +137,7 @@ internal sealed class Replica
     /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
     public SnapshotServer Snapshots { get; }
 
-    /// <summary>Gets the component that serves the versions requests of the current epoch.</summary>
+    /// <summary>Gets the component that responds to each <see cref="VersionsRequest"/> in the current epoch.</summary>
     public VersionServer Versions { get; private set; } = null!;
 
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>

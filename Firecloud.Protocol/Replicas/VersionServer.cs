@@ -53,7 +53,7 @@ internal sealed class VersionServer(IRecordStore store, int self, int maxRespons
         var (shard, leaf) = read.Request.Leaves[read.FinishedLeaves];
         var position = (read.Request.From, shard, leaf);
         Key? after = _resumeKeys.Remove(position, out var last) ? last : null;
-        // The budget ends before the last of these keys, so the loop completes only at the end of the leaf.
+        // This lists more keys than the budget has reads, so the loop completes only at the end of the leaf.
         foreach (var key in store.GetKeys(shard, leaf, after, ReadBudget.MaxReads + 1))
         {
             if (budget.IsSpent || IsComplete(read))

@@ -21,7 +21,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // reuse the pages, so a fetch should not end the batch early.
     private const int MaxPageWaitMs = 100;
 
-    // A transaction gets one additional timeout period for each multiple of this many keys, and of this many bytes.
+    // A transaction gets one additional timeout period per KeysPerTimeout keys, and one per BytesPerTimeout bytes.
     private const int KeysPerTimeout = 4096;
     private const int BytesPerTimeout = 8 << 20;
 
@@ -29,7 +29,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // attempt, the host therefore reads undeclared keys on demand.
     private const int MaxEvaluationsWithoutHints = 3;
 
-    // The scripts of a job queue take turns, and each can process a large backlog. A worker treats a timeout as a failed job.
+    // The timeout multiplier for contended scripts. Job queue scripts wait for each other, and a timeout fails the job.
     private const int TimeoutsOfContendedScript = 6;
 
     // The queueing timeout multiplier for pipelines that span cells. One failed cell can make two transactions time out first.
@@ -167,7 +167,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return true;
     }
 
-    // Names the command's cells, because the earlier commands use the same ones and may have waited for one that has failed.
+    // The error names the command's cells, because the earlier commands may have been waiting for a failed one among them.
     private OperationResult CreateQueueTimeout(GroupCommand command, long waitedMs)
     {
         var cells = context.MultiCellMap is { } map ? command.Keys.Select(use => map.Locate(use.Key).Cell).Distinct() : [];
@@ -248,7 +248,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             else if (Workspace.ReadFailure is { } failure)
             {
-                // An outdated guess may have caused the reads, and only a commit would correct it.
+                // An outdated guess may have caused the failed reads, so retry without the cache, which only a commit updates.
                 if (Workspace.TryStopUsingGuessCache())
                     attempt.FailAndRequireSnapshot();
                 else

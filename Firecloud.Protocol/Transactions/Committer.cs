@@ -53,8 +53,8 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
 
     private bool FreesSpace() => LeadsToRemoval() && FitsIntoReserve();
 
-    // An owner cannot tell whether a page or a commit slot belongs to a removal. Without this check, the pages of commits that it
-    // refuses afterwards would use up the budget of the removals.
+    // An owner cannot tell whether a page or a commit slot belongs to a removal. Without this check, it would store the pages of
+    // commits that it later refuses, and those pages would use up the budget for removals.
     private bool FitsIntoReserve()
     {
         var budgetBytes = context.GetGrowthBudgetBytes();
@@ -158,7 +158,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         return (slot, operation);
     }
 
-    // Replaces the compare-and-set of the commit slot with a Commit operation, unless it is too large for the log.
+    // Replaces the compare-and-set of the commit slot with a Commit operation, unless the commit is too large for the log.
     private bool TryProposeToLog(TransactionPart part, List<(Key, Operation)> writes)
     {
         var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen)).ToArray();

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Remembers the states in which recent transactions have left their undeclared keys, so that the next script can start with the
-/// right guess. Every guess is verified, so a stale entry only causes a second run.
+/// Caches the state of undeclared keys after recent transactions, so that the next script can start with the right guess.
+/// Every guess is verified, so a stale entry only causes a second run.
 /// </summary>
 /// <param name="records">The storage, which must be thread-safe.</param>
 internal sealed class GuessCache(ICache<Key, Record> records)

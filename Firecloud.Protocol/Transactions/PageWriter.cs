@@ -13,8 +13,8 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
     private const long BytesPerMs = 16 << 10;
     private const long MinCostBytes = 2 << 10;
 
-    // The leaves that appends have left behind become pages once they hold one element per this many bytes of a page. Only about
-    // one in 30 appends then takes the additional round.
+    // The inline leaves between a tree's first and last leaf become pages once they hold more than PageBytes divided by this many
+    // elements. Only about one in 30 appends then needs the additional round trip.
     private const int PageBytesPerMiddleElement = 128;
 
     private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
@@ -95,7 +95,7 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
         && root.Length > TreeRoot.GetCount(key.Read.Value)
         && CountInlineMiddle(root.Indexes[0], start: 0, root.Length) > context.Limits.PageBytes / PageBytesPerMiddleElement;
 
-    // Returns true if a subtree has neither the first nor the last element, nor the state that follows a stream's entries.
+    // Returns true if a subtree contains neither the first nor the last element, nor a stream's trailing metadata.
     private static bool IsInMiddle(in TreeChild child, long start, long length) => start > 0 && start + child.Count < length;
 
     private static long CountInlineMiddle(in TreeChild child, long start, long length)

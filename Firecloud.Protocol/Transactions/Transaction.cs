@@ -25,7 +25,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // After this many failed attempts, read-only keys are locked too, because their optimistic validation might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
-    // Added keys beyond this number are not locked for reading, because the lock of an absent key leaves a tombstone.
+    // Keys added beyond this number are read without a lock, because locking an absent key leaves a tombstone.
     private const int MaxLockedReads = 1024;
 
     private readonly long _startMs = context.NowMs;
@@ -64,8 +64,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     public int MaxAttempts { get; init; } = int.MaxValue;
 
     /// <summary>
-    /// Gets the timeout that applies after a conflict, in milliseconds, if it is longer. A conflict shows that the owners respond
-    /// and that an older transaction has its turn.
+    /// Gets the minimum timeout after a conflict, in milliseconds. A longer wait is justified, because a conflict shows that the
+    /// owners are responding and that an older transaction is running.
     /// </summary>
     public int ContendedTimeoutMs { get; init; }
 
@@ -101,7 +101,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 $"The transaction has {count} keys, but the limit is {MaxKeys}. Nothing was written. Split it into smaller ones."
             );
 
-    /// <summary>Raises the timeout, which counts from the start of the transaction, to at least the given milliseconds.</summary>
+    /// <summary>Raises the timeout, measured from the start of the transaction, to at least the given value.</summary>
     public void ExtendTimeout(int minTimeoutMs) => _timeoutMs = Math.Max(_timeoutMs, minTimeoutMs);
 
     /// <inheritdoc cref="TransactionAttempt.Abort"/>
@@ -144,8 +144,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
     }
 
-    // Drops the keys that were added during the failed attempt, because they may have been derived from stale values, unless only
-    // its size has made it fail. The key whose lock blocked the attempt is kept, so that the retry waits for it.
+    // Drops the keys that the failed attempt added, because they may be derived from stale values. They are kept if the attempt
+    // was merely too large for the log. The key whose lock blocked the attempt is always kept, so that the retry waits for it.
     private void PrepareRetry()
     {
         var keepsKeys = Attempt!.IsTooLargeForLog;

@@ -85,7 +85,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
                 yield return phase;
             transaction.Result ??= Committer.Result;
         }
-        // An owner may have overwritten the slots to break the locks, which would fail the next commit that uses them.
+        // An owner may have overwritten the commit slots to break expired locks. Reusing such a slot would fail the next commit.
         if (context.NowMs - _evaluationStartMs > _firstLockTimeoutMs)
             Parts.ForEach(part => part.ReusesSlot &= part.Outcome == ResultKind.Done);
         Become(State.Finishing);

@@ -25,7 +25,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// <summary>Gets the result of the latest commit attempt, or null until that attempt completes.</summary>
     public OperationResult? Result => _transaction?.Result;
 
-    /// <summary>Gets the outcome of the root's put, which may be conditional. It is valid only after a commit.</summary>
+    /// <summary>Gets the outcome of the possibly conditional put of the root. The outcome is valid only after a commit.</summary>
     public Outcome Outcome { get; private set; }
 
     public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>

@@ -19,7 +19,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     public const int MaxKeys = 8 * Transaction.MaxKeys;
 
-    // Each hint costs a round trip, whereas all other guesses of an evaluation are verified together.
+    // A hint is an unlocked read of an undeclared key. Each costs a round trip, whereas other guesses are verified together.
     private const int MaxHints = 256;
 
     // A value of at least this size is discarded if no command needs it.

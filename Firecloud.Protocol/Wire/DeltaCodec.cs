@@ -18,7 +18,7 @@ internal static class DeltaCodec
     // Exceeds the size of any record, and bounds the memory that a malformed delta can claim.
     private const int MaxValueBytes = 64 << 20;
 
-    // A replica may have to read a base from its disk, so the base must supply at least this fraction of its part of the value.
+    // Using a base may cost a replica a disk read, so the base must supply at least 1/MinCopiedDivisor of its segment.
     private const int MinCopiedDivisor = 4;
 
     private enum Instruction : byte
@@ -67,7 +67,7 @@ internal static class DeltaCodec
         return writer.ToArray();
     }
 
-    /// <summary>Returns the value of a delta, or null if a base is missing or the delta does not produce its checksum.</summary>
+    /// <summary>Restores a value from its delta. Returns null if a base is missing or the checksum does not match.</summary>
     /// <param name="delta">The result of <see cref="Encode"/>.</param>
     /// <param name="findBase">Returns the value that a key has at exactly the given version, or null.</param>
     public static byte[]? TryDecode(byte[] delta, Func<Key, RecordVersion, byte[]?> findBase)

@@ -17,7 +17,7 @@ internal static class MatchFinder
     private const int TableBits = 11;
     private const int MaxBlocks = 1 << (TableBits - 1);
 
-    // The search takes longer steps the longer it finds nothing, so that an unrelated value costs little.
+    // The step size grows while the search finds no match, so that an unrelated value costs little.
     private const int UnmatchedStridesPerStep = 32;
 
     /// <summary>Returns matches that do not overlap in the target, in ascending order. They need not be the longest.</summary>

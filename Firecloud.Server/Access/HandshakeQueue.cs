@@ -50,7 +50,7 @@ internal sealed class HandshakeQueue
 
     private Turn SelectForFairness()
     {
-        // The length of a round is limited, because a stream of new addresses would otherwise never let it end.
+        // A round is limited in length, because a steady arrival of new addresses would otherwise prolong it forever.
         var next = _servedInRound.Count < _turns.Count ? _turns.Find(turn => !_servedInRound.Contains(turn.Address)) : null;
         if (next is null)
             _servedInRound.Clear();

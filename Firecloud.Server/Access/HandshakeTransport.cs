@@ -66,7 +66,7 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
         var address = ConnectionLimiter.NormalizeAddress((context.RemoteEndPoint as IPEndPoint)?.Address);
         var slot = context.Features.Get<ConnectionSlot>();
         slot?.IsWaitingForNode = true;
-        // A client that has left must not cost a signature. Its last flight, however, may precede commands and a half-close.
+        // A disconnect cancels the first flight, which saves a signature. After a later flight, it may be only a half-close.
         await queue.WaitAsync(address, _hasBegun, _hasBegun ? default : context.ConnectionClosed).ConfigureAwait(false);
         slot?.IsWaitingForNode = false;
         _hasBegun = true;

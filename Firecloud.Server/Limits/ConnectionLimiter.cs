@@ -24,7 +24,7 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 
     public IPAddress Address => address;
 
-    /// <summary>The monotonic time in milliseconds from which the login timeout runs.</summary>
+    /// <summary>The monotonic time at which the login timeout started, in milliseconds.</summary>
     public long LoginStartMs { get; set; }
 
     /// <summary>True if the connection has not authenticated.</summary>
@@ -60,7 +60,7 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 /// <summary>The maximum number of connections of each kind.</summary>
 /// <param name="Clients">The limit for authenticated clients.</param>
 /// <param name="Unauthenticated">The limit for unauthenticated connections.</param>
-/// <param name="Total">The limit for both kinds together, which always leaves some slots for logins.</param>
+/// <param name="Total">The combined limit for authenticated and unauthenticated connections. It leaves slots for logins.</param>
 /// <param name="Closing">The allowance for connections that were aborted but have not finished closing.</param>
 internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Total, int Closing)
 {
@@ -194,8 +194,8 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     }
 
     /// <summary>
-    /// Returns the connections whose login timeout started before the given monotonic time. Restarts the timeout of those that
-    /// wait for the node, because the delay is not the client's.
+    /// Returns the connections whose login timeout started before the given monotonic time. If a connection is waiting for the
+    /// node, its timeout restarts instead, because the client has not caused the delay.
     /// </summary>
     public IReadOnlyList<ConnectionSlot> CheckLoginTimeouts(long startedBeforeMs, long nowMs)
     {
@@ -207,7 +207,7 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
         }
     }
 
-    /// <summary>Returns the unauthenticated connections that may be evicted, which follow the oldest eighth.</summary>
+    /// <summary>Returns the oldest connections that may be evicted. The oldest eighth of the list is exempt.</summary>
     /// <param name="connections">All unauthenticated connections of a server, from oldest to newest.</param>
     public static List<T> GetEvictionCandidates<T>(List<T> connections)
     {

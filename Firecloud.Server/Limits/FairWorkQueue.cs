@@ -11,7 +11,7 @@ namespace Firecloud.Server.Limits;
 /// While a turn delays another user or the node, the threads pause for as long as they have worked. The class is thread-safe.
 /// </summary>
 /// <param name="contention">The signal that decides whether the threads pause.</param>
-/// <param name="time">The clock of that signal.</param>
+/// <param name="time">The clock whose time is passed to <paramref name="contention"/>.</param>
 /// <remarks>A turn cannot be preempted, so there is one more thread than any principal may use.</remarks>
 internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : IDisposable
 {
@@ -21,8 +21,8 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// </summary>
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
-    // Without pauses, a request can wait for one time slice of every busy connection. Each of them therefore extends the time for
-    // which another user's request causes pauses.
+    // A request may wait for one time slice per busy connection, which slows its user's request rate. The period after a request
+    // during which other users' work must pause therefore grows by this much per busy connection.
     private const int ExtensionMsPerFlow = 2;
     private const int MaxCountedFlows = 200;
 
@@ -61,7 +61,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// </summary>
     /// <param name="flow">The flow that is charged. Its turns are dropped when it is closed.</param>
     /// <param name="cost">The processor time for which the flow is charged.</param>
-    /// <param name="spentElsewhere">The part of the cost that was spent on other threads. A pause covers it too.</param>
+    /// <param name="spentElsewhere">The time that the work took on other threads, which also lengthens a pause.</param>
     /// <param name="isObsolete">Returns true if the turn should be dropped. Null if only closing the flow drops it.</param>
     public Turn TakeTurn(Flow flow, TimeSpan cost, TimeSpan spentElsewhere = default, Func<bool>? isObsolete = null) =>
         new(this, flow, cost, spentElsewhere, isObsolete);

@@ -22,7 +22,7 @@ internal sealed class RangeRefusedException(in OperationResult result) : Excepti
 /// <summary>The result of a read in hash bucket order.</summary>
 /// <param name="Entries">The stored keys.</param>
 /// <param name="End">The first hash bucket that was not read completely.</param>
-/// <param name="Next">The first unread key of that bucket, or null if the read has ended before the bucket.</param>
+/// <param name="Next">The first unread key of that bucket, or null if the read did not enter the bucket.</param>
 internal sealed record LeafPage(List<RangeEntry> Entries, long End, Key? Next = null);
 
 /// <summary>Reads, counts and deletes ranges of keys for one user. Keys that the user may not access are skipped.</summary>

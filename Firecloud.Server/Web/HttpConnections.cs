@@ -158,7 +158,7 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         if (largest is null)
             return null;
         var candidates = largest.Where(c => !c.IsWriting).ToList();
-        // A reconnect storm would otherwise evict every connection before its first request.
+        // Exempt the oldest connections, because a reconnect storm would otherwise evict each one before its first request.
         if (largest.Key is null)
             candidates = ConnectionLimiter.GetEvictionCandidates(candidates);
         return candidates

@@ -259,7 +259,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Request_for_a_cell_that_was_removed_and_stopped_unnoticed_reaches_the_new_cell_after_one_heartbeat()
+    public void Request_reaches_the_new_cell_after_one_heartbeat_if_the_client_missed_the_removal_of_the_old_cell()
     {
         var there = CreateSealedMap().Release(source: 0);
         ConnectHome(there);

@@ -71,7 +71,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         var lockHandle = await cluster.Client.LockAsync("renewed", options);
         for (var i = 0; i < 6; i++)
         {
-            // Two steps fit into the lease, because the holder may not have received the response to its last renewal yet.
+            // Each step is under half the lease, because the holder may not have received its last renewal response yet.
             cluster.Clock.Advance(options.Lease * 0.4);
             var renewedUntil = cluster.Clock.GetUtcNow() + (options.Lease * 0.9);
             await Polling.UntilAsync(async () =>

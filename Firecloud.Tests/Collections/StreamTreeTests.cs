@@ -45,7 +45,7 @@ public sealed class StreamTreeTests
                     ]
                 )
             );
-        // The entries replace as many others, because a stream that grows keeps its last leaf in the root.
+        // The new entries replace an equal number of old ones, because a growing stream keeps its last leaf in the root.
         var replaced = Enumerable.Range(1, 400).Select(i => StreamEntry.Create(new(0, (ulong)i), [Array.Empty<byte>(), [1]]));
         store.Run(replaced.Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry))));
         store.Run(

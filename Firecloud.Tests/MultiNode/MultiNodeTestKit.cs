@@ -336,8 +336,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return result;
     }
 
-    // Asserts that a request is refused without waiting for its timeout, and reports the expected number of reachable votes. A
-    // different vote count is retried, because a busy machine can cause it.
+    // Asserts that a request is refused before its timeout, with the expected number of reachable votes. The request is retried
+    // if the number differs, because a busy machine can make a member appear unreachable.
     private Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
     {
         OperationResult result = default;

@@ -18,6 +18,6 @@ public class AvailableMemoryTests
     [InlineData(15_700, 2)]
     [InlineData(63_000, 8)]
     [InlineData(1_000_000, 8)]
-    public void CacheScale_follows_the_memory_within_its_bounds(long availableMiB, int scale) =>
+    public void CacheScale_grows_with_the_available_memory_between_a_minimum_and_a_maximum(long availableMiB, int scale) =>
         Assert.Equal(scale, AvailableMemory.GetCacheScale(availableMiB << 20));
 }

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>A store proxy that counts what its user reads.</summary>
+/// <summary>A store proxy that counts the keys and records that are read.</summary>
 public class CountingStore : DispatchProxy
 {
     private IRecordStore _store = null!;

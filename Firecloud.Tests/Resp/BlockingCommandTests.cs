@@ -106,7 +106,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await BlockAsync($"BLPOP {string.Join(' ', Enumerable.Range(0, WaitQueues.MaxWatchedKeys).Select(i => $"@{i}"))} 0");
         await ProduceAsync("XGROUP CREATE @s g $ MKSTREAM");
         var client = await BlockAsync(command);
-        // A new stream reader causes two reads in the background, which must not find the entry. These writes take longer.
+        // A new stream reader causes two background reads, which must not find the entry. These writes give them time to end.
         for (var i = 0; i < 20; i++)
             await ProduceAsync("INCR @n");
         await ProduceAsync(add);

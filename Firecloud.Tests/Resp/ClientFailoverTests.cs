@@ -263,7 +263,7 @@ public sealed class ClientFailoverTests
     }
 
     [Fact]
-    public async Task Announcement_reaches_a_bounded_number_of_the_patterns_of_one_client()
+    public async Task Announcement_reaches_a_bounded_number_of_pattern_subscriptions_per_client()
     {
         await using var cluster = await Cluster.StartAsync(votes: [1]);
         await using var client = await cluster.ConnectToSentinelAsync(0);

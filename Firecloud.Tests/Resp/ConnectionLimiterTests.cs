@@ -50,7 +50,7 @@ public sealed class ConnectionLimiterTests
     [Theory]
     [InlineData(8, 1)]
     [InlineData(1000, 125)]
-    public void Storm_evicts_neither_the_oldest_nor_the_newest_unauthenticated_connections(int limit, int exempt)
+    public void Reconnect_storm_evicts_neither_the_oldest_nor_the_newest_unauthenticated_connections(int limit, int exempt)
     {
         var limiter = new ConnectionLimiter(new ConnectionQuota(Clients: 1, limit, Total: limit + 1, Closing: 0));
         var accepted = new List<ConnectionSlot>();
@@ -64,7 +64,7 @@ public sealed class ConnectionLimiterTests
     }
 
     [Fact]
-    public void Unauthenticated_connections_get_only_the_part_of_the_total_that_clients_leave()
+    public void Authenticated_clients_reduce_the_slots_available_to_unauthenticated_connections()
     {
         for (var i = 0; i < 4; i++)
             LogIn("user", default);
@@ -78,7 +78,7 @@ public sealed class ConnectionLimiterTests
     [Theory]
     [InlineData(128, 256)]
     [InlineData(4096, 2048)]
-    public void Memory_limits_unauthenticated_connections_beyond_the_reserve(long memoryMiB, int expected) =>
+    public void Unauthenticated_connection_limit_grows_with_memory_from_a_fixed_minimum(long memoryMiB, int expected) =>
         Assert.Equal(expected, ClientOverhead.GetMaxUnauthenticated(memoryMiB << 20));
 
     [Fact]

@@ -163,7 +163,7 @@ public sealed class DatabaseTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Export_of_a_prefix_covers_all_databases_and_its_deletion_only_one()
+    public async Task Prefix_export_covers_all_databases_but_prefix_deletion_covers_only_one()
     {
         await using var client = await FirecloudClient.ConnectAsync(_cluster.GetEndpoint(0));
         using var lines = new MemoryStream();

@@ -127,7 +127,7 @@ public sealed class FullStorageTests
         Assert.Matches("^-DISKFULL ", reply);
         Assert.InRange(await GetSizeAsync(), 0, sizeBytes + 10_000);
 
-        // The node replaces its status with each check.
+        // Waits for a fresh size. The node replaces its store status after each space check.
         async Task<long> GetSizeAsync()
         {
             var previous = cluster.Node(0).Counters.Store;

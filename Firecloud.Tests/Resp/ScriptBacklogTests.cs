@@ -69,7 +69,7 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
         var counters = _cluster.Resp(0).Counters;
         for (var call = 1; call <= 20; call++)
             Assert.Equal($":{call}", await _client.EvalAsync(Script, "queue"));
-        // A slow machine can make the clock of a guess too old, which also causes a second run.
+        // On a slow machine, the timestamp of a guess can become too old, which also causes a second run.
         Assert.InRange(counters.ScriptRuns, 20, 30);
 
         await _client.ExecuteAsync("HSET", "job", "attempts", "100");

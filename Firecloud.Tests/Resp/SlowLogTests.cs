@@ -61,7 +61,7 @@ public sealed class SlowLogTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Log_covers_HTTP_and_dotnet_clients()
+    public async Task Slow_log_covers_HTTP_and_dotnet_clients()
     {
         using var http = new HttpClient { BaseAddress = new Uri($"http://{(await _cluster.StartWebServerAsync(0)).Address}") };
         http.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue(
@@ -97,7 +97,7 @@ public sealed class SlowLogTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Commandstats_count_a_queued_command_once_and_hide_other_users_from_a_restricted_one()
+    public async Task Commandstats_count_a_queued_command_once_and_hide_other_users_from_a_restricted_user()
     {
         await using var other = await LogInAsync("other");
         await using var app = await LogInAsync("clients");

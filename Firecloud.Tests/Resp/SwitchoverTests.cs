@@ -41,7 +41,7 @@ public sealed class SwitchoverTests
     [InlineData(nameof(RoleState.PausingCommands), 3000, nameof(RoleState.Released))]
     [InlineData(nameof(RoleState.Released), 500, nameof(RoleState.Settling))]
     [InlineData(nameof(RoleState.Settling), 2000, nameof(RoleState.Standby))]
-    public void Role_leaves_a_state_at_its_timeout(string state, int? timeoutMs, string next)
+    public void PrimaryRole_leaves_each_state_when_the_state_times_out(string state, int? timeoutMs, string next)
     {
         Enter(Enum.Parse<RoleState>(state));
 
@@ -50,7 +50,7 @@ public sealed class SwitchoverTests
     }
 
     [Theory, MemberData(nameof(RoleStates))]
-    public void Role_is_released_only_during_a_pause_and_before_a_stop_ends(string state)
+    public void Primary_role_is_released_only_during_a_pause_and_before_a_stop_ends(string state)
     {
         Enter(Enum.Parse<RoleState>(state));
         var wasPrimary = _role.IsPrimary;
@@ -65,7 +65,7 @@ public sealed class SwitchoverTests
     }
 
     [Theory, MemberData(nameof(RoleStates))]
-    public void Lost_quorum_ends_the_role_and_neither_starts_nor_shortens_a_pause(string state)
+    public void Lost_quorum_ends_the_primary_role_and_neither_starts_nor_shortens_a_pause(string state)
     {
         Enter(Enum.Parse<RoleState>(state));
         var wasPaused = _role.PausesClients;
@@ -106,7 +106,7 @@ public sealed class SwitchoverTests
     [InlineData(nameof(DrainState.Closing), 1000, nameof(DrainState.ClosingSentinel))]
     [InlineData(nameof(DrainState.ClosingSentinel), 0, nameof(DrainState.Closed))]
     [InlineData(nameof(DrainState.Closed), null, nameof(DrainState.Closed))]
-    public void Drain_leaves_a_state_at_its_timeout(string state, int? timeoutMs, string next)
+    public void ConnectionDrain_leaves_each_state_when_the_state_times_out(string state, int? timeoutMs, string next)
     {
         Enter(Enum.Parse<DrainState>(state));
 
@@ -126,7 +126,7 @@ public sealed class SwitchoverTests
     }
 
     [Theory, MemberData(nameof(DrainStates))]
-    public void Request_to_close_skips_the_remaining_waits_for_clients_to_move(string state)
+    public void Close_request_stops_waiting_for_clients_to_move(string state)
     {
         Enter(Enum.Parse<DrainState>(state));
         _input = _input with { Stop = StopRequest.Close };

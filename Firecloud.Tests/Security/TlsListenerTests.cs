@@ -132,7 +132,7 @@ public sealed class TlsListenerTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task HandshakeTransport_drops_the_waiting_flight_of_a_closed_connection_only_if_it_is_the_first(bool isFirst)
+    public async Task HandshakeTransport_drops_only_the_first_TLS_flight_when_the_connection_closes(bool isFirst)
     {
         using var closed = new CancellationTokenSource();
         var pipe = new Pipe();
@@ -165,7 +165,7 @@ public sealed class TlsListenerTests
     }
 
     [Fact]
-    public async Task HandshakeQueue_alternates_between_the_next_address_and_a_begun_or_else_the_newest_handshake()
+    public async Task HandshakeQueue_alternates_between_fairness_to_addresses_and_progress_of_handshakes()
     {
         var queue = new HandshakeQueue();
         string[] names = ["a1", "a2", "a3 begun", "a4", "b1", "a5", "a6"];

@@ -32,7 +32,7 @@ public class NodeSettingsTests
     }
 
     [Fact]
-    public void Compaction_rate_follows_the_processors_unless_it_is_configured()
+    public void Compaction_rate_grows_with_the_processor_count_unless_it_is_configured()
     {
         Assert.Equal((64L << 20) * Environment.ProcessorCount, Read("").Storage.StoreOptions.CompactionBytesPerSecond);
         Assert.Equal(0, Read("firecloud.advanced.storage.compaction-rate = 0").Storage.StoreOptions.CompactionBytesPerSecond);
@@ -44,7 +44,7 @@ public class NodeSettingsTests
     [InlineData(4, 16_384, 2)]
     [InlineData(64, 16_384, 4)]
     [InlineData(64, 192, 1)]
-    public void Parallel_compactions_follow_the_processors_and_the_memory(int processors, long memoryMiB, int compactions) =>
+    public void Parallel_compactions_are_limited_by_processor_count_and_memory(int processors, long memoryMiB, int compactions) =>
         Assert.Equal(compactions, StorageSettings.GetParallelCompactions(processors, memoryMiB << 20));
 
     [Fact]

@@ -40,7 +40,7 @@ public sealed class CacheScanTests : IDisposable
     }
 
     [Fact]
-    public void Next_batch_continues_where_the_wanted_size_ended_the_previous_one()
+    public void Next_batch_resumes_after_a_batch_that_reached_the_wanted_size()
     {
         Put("cache:a", expiresAt: 1);
         Put("cache:b", expiresAt: 2);

@@ -53,7 +53,7 @@ public sealed class HttpConnectionsTests
     [Theory]
     [InlineData(1)]
     [InlineData(10_000)]
-    public void Storm_does_not_evict_the_oldest_unauthenticated_connections(int addresses)
+    public void Reconnect_storm_does_not_evict_the_oldest_unauthenticated_connections(int addresses)
     {
         var storm = Enumerable.Range(0, 1000).Select(i => Connect(i % addresses)).ToArray();
         Assert.Equal(storm[(Capacity / 8)..^(Capacity * 7 / 8)], _evicted);

@@ -76,7 +76,7 @@ public sealed class DeltaCodecTests
     }
 
     [Fact]
-    public void Delta_has_no_value_without_its_base()
+    public void Delta_cannot_be_decoded_if_its_base_is_missing_or_wrong()
     {
         var source = NextBytes(1000);
         var delta = Encode(source, source)!;

@@ -160,7 +160,7 @@ internal static partial class MigrationCommands
                 using var session = new RedisSession(connection);
                 await session.ConnectAsync().WaitAsync(stop);
                 var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = isExport };
-                // The keys of Redis have no versions, so they never raise the epoch.
+                // Redis keys have no versions, so importing them never raises the epoch.
                 var keys = new ClusterKeys(client, cluster, stop) { Prefixes = redis.Prefixes, IsSource = isExport };
                 return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits);
             }
@@ -171,7 +171,7 @@ internal static partial class MigrationCommands
     {
         var isLines = !parsed.GetValue(Etcd);
         var policy = ReadPolicy(parsed);
-        // JSON Lines skip the comparison unless an option requires it, because it reads the whole target even for a small file.
+        // Comparing reads the whole target even for a small file, so a JSON Lines import compares only if an option requires it.
         if (isLines)
             policy = policy with { Overwrites = true, Compares = Comparison.Except([Overwrite]).Any(parsed.GetValue) };
         var transfer = new TransferCommand(policy, IsJson(parsed), stop);

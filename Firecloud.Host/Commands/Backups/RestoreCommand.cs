@@ -42,7 +42,7 @@ internal static class RestoreCommand
     private static readonly Option<bool> Skip = MigrationCommands.Skip;
     private static readonly Option<bool> IgnoreVersions = MigrationCommands.IgnoreVersions;
 
-    // Each of these options selects the restore of individual keys into a cluster that is in use.
+    // Any of these options makes the command restore individual keys into a cluster that is in use.
     private static readonly Option<string?>[] KeyOptions = [Prefix, Database, AddPrefix];
 
     public static Command Create()

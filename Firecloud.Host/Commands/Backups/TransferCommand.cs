@@ -15,7 +15,7 @@ internal sealed record TransferPolicy(string StepName, bool IsDryRun, bool Skips
 
     public bool DeletesExtraKeys { get; init; }
 
-    /// <summary>Gets the status of the keys that a dry run only counts.</summary>
+    /// <summary>Gets the status of the keys that a dry run counts but does not list.</summary>
     public KeyStatus Unlisted { get; init; } = KeyStatus.Missing;
 }
 
@@ -72,7 +72,7 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             return () => PrintChanges(transfer, kept, $"Would write {Printer.FormatCount(toWrite, "key")} and delete {deleted}");
         HasStartedWriting = true;
         await ShowProgressAsync(progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress));
-        // A queue that is in use can be absent during the comparison, and exist again a moment later.
+        // A key that is in use, such as a queue, can be absent during the comparison and exist again a moment later.
         foreach (var key in target.KeptKeys)
             Printer.PrintFinding(json, GetName(KeyStatus.Different), key, "The key was created during the restore.");
         var written = Printer.FormatCount(toWrite - target.KeptKeys.Count, "key");

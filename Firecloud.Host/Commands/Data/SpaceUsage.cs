@@ -20,7 +20,7 @@ internal sealed class SpaceUsage(int commonLength)
     private readonly PriorityQueue<UsageEntry, long> _prefixes = new();
     private UsageEntry _current = new("", 0, 0, 0);
 
-    // The keys without a further separator are scattered between the prefixes.
+    // The per-database totals of the keys that have no separator after the common prefix. Such keys are not adjacent.
     private readonly UsageEntry[] _ungrouped = new UsageEntry[DatabaseKeys.Count];
 
     public IEnumerable<UsageEntry> Keys => GetLargest(_keys, []);

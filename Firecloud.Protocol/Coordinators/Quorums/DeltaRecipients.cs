@@ -1,4 +1,4 @@
-// A replica that lacks one base also lacks the bases of the deltas that follow, and a log slot spreads that to other keys.
+// A replica that lacks one delta base also lacks the bases of all later deltas, and through a log slot those of other keys too.
 // Resending each value would leave such a replica one round trip behind for as long as the load lasts. It therefore receives
 // complete values until it has accepted a write that started after its last failure. All resent values precede that write.
 using Firecloud.Protocol.Model;
@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Coordinators.Quorums;
 
 /// <summary>Tracks the members that are expected to have the bases of new deltas.</summary>
-/// <param name="others">The members other than the local one, whose replica shares the values in memory.</param>
+/// <param name="others">The remote members. The local replica needs no deltas, because it shares values in memory.</param>
 internal sealed class DeltaRecipients(MemberSet others)
 {
     private readonly ulong[] _lastCallIdsAtFailure = new ulong[Votes.MaxMembers];

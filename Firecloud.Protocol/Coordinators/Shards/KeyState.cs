@@ -32,7 +32,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Gets the latest value as the base of the next one. It is empty if there is no value or it is not known.</summary>
+    /// <summary>Gets the latest value as the next write's delta base, which is empty if the value is absent or unknown.</summary>
     public DeltaBase DeltaBase => Latest is { Value: { } value } ? new(Key, Latest.Version, value) : default;
 
     /// <summary>Gets or sets the requests that were executed around a takeover, or null if they are not tracked.</summary>

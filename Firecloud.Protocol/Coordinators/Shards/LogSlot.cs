@@ -84,7 +84,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
         }
     }
 
-    // The slot copies from the previous value of each key, and the later write of the key copies from the slot.
+    // Each key's previous value is a delta base for the slot, and the slot is the delta base for the key's later write.
     private AcceptCall StartWrite(LoggedWrite[] writes)
     {
         var valueEnds = new int[writes.Length];

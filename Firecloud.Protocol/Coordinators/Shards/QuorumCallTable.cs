@@ -198,7 +198,7 @@ internal sealed class QuorumCallTable(
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
-            // A duplicate of a large record would delay all other writes again.
+            // Allow for the transfer time, because retransmitting a large record would delay all other writes again.
             var transferMs = call is AcceptCall ? SizeLimits.EstimateTransferMs(call.SizeInBytes) : 0;
             if (Math.Max(call.SentMs + transferMs, call.BackoffEndMs) > sentUntilMs)
                 continue;

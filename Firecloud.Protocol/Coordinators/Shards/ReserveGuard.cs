@@ -1,4 +1,4 @@
-// A request's flags and attempt number decide only which part of the reserve it may ask for. Its cost follows from the record
+// A request's flags and attempt number select only the part of the reserve that it may use. The cost is computed from the record
 // that the owner would write, so no client can exceed the budget. See "Full stores" in docs/internals/protocol.md.
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
@@ -18,7 +18,7 @@ internal sealed class ReserveGuard(ProposerContext context)
     // The time until a write shows in the budgets, which is the interval of the space checks plus that of the heartbeats.
     private const double ReportDelayMs = 500;
 
-    // Named locks and invalidations have their own count, because they would otherwise wait until a burst of removals has ended.
+    // Unreported bytes of named locks and invalidations are counted separately, so that a burst of removals cannot delay them.
     private UnreportedBytes _unreportedSmall;
     private UnreportedBytes _unreported;
 
@@ -65,7 +65,7 @@ internal sealed class ReserveGuard(ProposerContext context)
                 : GetCostBytes(key, previous, value) + (retained?.Length ?? 0);
         if (!decision.Writes || !IsData(key, value))
             return Charge(bytes, ReserveTier.Bookkeeping);
-        // Only the gateway knows the effect of the transaction to which such a write belongs.
+        // These writes are parts of a transaction, and only the gateway knows whether the whole transaction adds data.
         if (operation.Kind == OperationKind.Finish || TransactionKeys.IsSlot(key.Span) || PageKeys.Contains(key.Span))
             return Charge(bytes, AddsData(pending.Request) ? ReserveTier.Growth : ReserveTier.Removal);
         var growthBytes = GetGrowthBytes(key, previous, decision.ValueKind, value);
@@ -103,7 +103,7 @@ internal sealed class ReserveGuard(ProposerContext context)
             : FullCaches.Contains(PageKeys.GetCollectionKey(request.Key.Span));
     }
 
-    // A renewal and a repeated invalidation count as removals, so that a flood of new names cannot end the locks that are held.
+    // Lock renewals and repeated invalidations count as removals, so that a flood of new locks cannot make held locks expire.
     private static ReserveTier SelectTier(Request request, byte[] value, long growthBytes)
     {
         var isSmall = value.Length <= MaxSmallValueBytes;
@@ -156,8 +156,8 @@ internal sealed class ReserveGuard(ProposerContext context)
 
     private ReplyStatus? Charge(long bytes, ReserveTier tier, long growthBytes = 0)
     {
-        // The last write may exceed the budget, so that a stream of small writes cannot starve a large one. Its live data must
-        // fit, because no garbage collection returns that space to the higher tiers.
+        // The last write may exceed the budget, so that many small writes cannot starve a large one. The live data that it adds
+        // must still fit, because garbage collection cannot return that space to the higher tiers.
         var budgetBytes = GetBudgetBytes(tier);
         if (budgetBytes < Math.Min(bytes, Math.Max(1, growthBytes)))
             return ReplyStatus.DiskFull;
@@ -199,7 +199,7 @@ internal sealed class ReserveGuard(ProposerContext context)
         return context.Configuration.Votes.IsQuorum(members);
     }
 
-    // The admitted bytes, which decay as the members' reports come to include them.
+    // The admitted bytes that the members have not reported yet. The estimate decays over time.
     private readonly record struct UnreportedBytes(double Bytes, long TimeMs)
     {
         public UnreportedBytes At(long nowMs) => new(Bytes / (1 + (Math.Max(0, nowMs - TimeMs) / ReportDelayMs)), nowMs);

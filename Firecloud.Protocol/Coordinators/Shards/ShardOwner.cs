@@ -600,7 +600,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Starts the write of a log slot.</summary>
     /// <param name="state">The state of the slot's key.</param>
     /// <param name="record">The record.</param>
-    /// <param name="values">The logged values within that of the record, each with its key's previous value.</param>
+    /// <param name="values">The logged values as segments of the record's value, each with its key's previous value.</param>
     public AcceptCall AcceptLogSlot(KeyState state, Record record, (ArraySegment<byte>, DeltaBase)[] values) =>
         StartAccept(state, record, null, default, context.CreateDelta(record.Value!, values));
 

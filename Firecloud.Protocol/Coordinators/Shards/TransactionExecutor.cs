@@ -46,7 +46,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             state.MemoryLock = new MemoryLock(requested with { Version = version }, pending.Request);
             state.LockedSinceMs = context.NowMs;
         }
-        state.AccessCount = 2; // An eviction would abort the transaction.
+        state.AccessCount = 2; // Evicting the key from the cache would abort the transaction.
         var reply = owner.Replies.WithReadVersion(pending.Request, latest, version, context.LatestWallMs);
         owner.DeferredReplies.Add(state, pending, reply with { IsSpeculative = true }, confirmed: true);
     }

@@ -69,7 +69,7 @@ internal sealed record ProposerLimits(
     /// <summary>Gets the length up to which the deduplication list of a contended key is extended.</summary>
     public int MaxDedupEntries { get; init; } = PackedDedupList.MaxEntries;
 
-    /// <summary>Gets the positive number of bytes that an earlier value must supply for a value to be sent as a delta.</summary>
+    /// <summary>Gets the minimum number of bytes that a delta must copy from an earlier value. It must be positive.</summary>
     public int MinDeltaCopyBytes { get; init; } = 384;
 
     /// <summary>Gets the number of slots in the commit log, which all members must agree on.</summary>

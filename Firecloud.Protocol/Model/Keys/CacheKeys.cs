@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Model;
 /// <param name="databases">The databases that hold only caches.</param>
 internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
 {
-    // The size of a time, with the fields that Microsoft's Redis cache adds.
+    // The size of a tag's removal timestamp, including the fields that Microsoft's Redis cache adds.
     private const int MaxTagRemovalBytes = 96;
 
     public static CacheKeys None { get; } = new([], []);
@@ -26,10 +26,10 @@ internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
     public static bool IsEvictable(Key key, Record record) =>
         record is { EffectiveExpiresAt: not 0, Lock: null } && !IsRemovalMarker(record) && !IsTagRemoval(key, record);
 
-    // HybridCache stores the time at which a tag was removed in such a key. Without it, the tag's entries would be valid again.
+    // HybridCache stores a tag's removal time in such a key. Evicting the key would make the tag's entries valid again.
     private static bool IsTagRemoval(Key key, Record record) =>
         record.Value!.Length <= MaxTagRemovalBytes && key.Span.IndexOf("__MSFT_HCT__"u8) >= 0;
 
-    // The hybrid cache of Firecloud.Extensions keeps this value, so that a factory that is still running cannot store its result.
+    // Firecloud's hybrid cache marks a removed entry with this value, so that a running factory cannot store a stale result.
     private static bool IsRemovalMarker(Record record) => record.Value is [2];
 }

@@ -33,7 +33,7 @@ internal static class LeafOrder
         return (ReadLeaf(interval.Start), Math.Min(end, CountLeaves(shards)));
     }
 
-    /// <summary>Returns the key that an interval follows, or null. Such an interval starts at the key plus a zero byte.</summary>
+    /// <summary>Returns the key after which an interval starts, or null. The start is then that key plus a zero byte.</summary>
     public static Key? GetPrecedingKey(KeyInterval interval) =>
         interval.Start is { Length: > LeafBytes + 1 } and [.., 0] ? new Key(interval.Start[LeafBytes..^1]) : null;
 

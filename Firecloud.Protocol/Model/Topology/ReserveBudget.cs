@@ -23,7 +23,7 @@ internal enum ReserveTier
 
 /// <summary>The part of its reserve that a full store offers for further writes. The default value offers nothing.</summary>
 /// <param name="ValueBytes">
-/// The bytes that remain for writes that store values. They start at twice their distance from <paramref name="TotalBytes"/>.
+/// The bytes that remain for writes that store values. Initially, this is two thirds of <paramref name="TotalBytes"/>.
 /// </param>
 /// <param name="TotalBytes">The bytes that remain for all writes, including the locks and commit slots that deletes need.</param>
 internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
@@ -31,7 +31,7 @@ internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
     // A smaller budget would admit writes so slowly that they time out.
     private const long MinBytes = 256 << 10;
 
-    // The tiers follow from the difference of the two sizes, which coarser rounding would distort.
+    // The tier limits are derived from TotalBytes minus ValueBytes, so coarser rounding would distort them.
     private const int SignificantBits = 6;
 
     // An estimate of the size of a record and its index entries, without the key and the values.

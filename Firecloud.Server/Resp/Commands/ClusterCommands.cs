@@ -58,7 +58,7 @@ internal static class ClusterCommands
         };
     }
 
-    // As in Redis, stopped replicas are omitted, because clients connect to every node of this response.
+    // As in Redis, stopped replicas are omitted, because clients connect to every node that this response lists.
     private static void WriteSlots(RespWriter writer, ClusterTopology topology)
     {
         var ranges = topology.GetRanges().ToList();

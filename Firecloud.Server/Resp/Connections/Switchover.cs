@@ -32,7 +32,7 @@ internal sealed class Switchover(RespServer server)
 
     private IEnumerable<RespConnection> DataConnections => server.Connections.Where(client => !client.Session.IsSentinel);
 
-    /// <summary>Follows the view until the server stops.</summary>
+    /// <summary>Runs both state machines until the server stops, with the node's <see cref="ServiceView"/> as input.</summary>
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
     {
         var role = new PrimaryRole(NowMs, server.Settings.OutageGraceMs);
@@ -69,7 +69,7 @@ internal sealed class Switchover(RespServer server)
         return _closed.Task;
     }
 
-    // No event reports the state of the connections, so it is polled.
+    // The connections raise no event when their state changes, so they are polled.
     private Task GetNextChange(ServiceView view, PrimaryRole role) =>
         role.IsSteady && _drain.IsSteady ? Task.WhenAny(view.Replaced, _stopRequested.Task) : Task.Delay(PollInterval);
 
@@ -120,7 +120,7 @@ internal sealed class Switchover(RespServer server)
             return;
         _pause ??= new ClientPause();
         _pause.SplitsPipelines = splitsPipelines;
-        // A connection marks itself as busy and then checks for a pause. This barrier saves it a fence in each batch.
+        // A connection marks itself as busy and then checks for a pause. With this barrier, it needs no fence of its own.
         Interlocked.MemoryBarrierProcessWide();
     }
 
@@ -130,7 +130,7 @@ internal sealed class Switchover(RespServer server)
         switch (_drain.State)
         {
             case DrainState.Shedding or DrainState.LastResponses when hasChanged:
-                // Redirects move the clients of the Redis Cluster listener.
+                // Redis Cluster clients are skipped, because they follow redirects instead.
                 foreach (
                     var client in DataConnections.Where(each =>
                         !each.Session.IsCluster && !StackExchangeRules.AppliesTo(each.Session)

@@ -118,7 +118,7 @@ internal abstract class BlockingCommand(CommandCall call)
         return buffer.WrittenSpan is [(byte)'_', ..] or [(byte)'*' or (byte)'$', (byte)'-', ..];
     }
 
-    // Ends the wait without a response. Some job queue clients report an error or exit after it, but all of them reconnect.
+    // Closes the connection without a response. A response makes some job queue clients fail or exit, but all of them reconnect.
     private ResponseWriter Disconnect()
     {
         call.Rejection = "ERR The wait was interrupted."; // The audit log must not report the command as executed.

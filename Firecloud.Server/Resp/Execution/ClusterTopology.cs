@@ -37,7 +37,7 @@ internal sealed class ClusterCell
         Id = id;
         IsReachable = isReachable;
         Nodes = [.. addresses.Select(ClusterNode.Parse)];
-        // Other cells report only their running members. The member count limits the others, so that a removed one is forgotten.
+        // Cells report only running members, so stopped ones come from the previous topology. The cap drops removed members.
         var memberCount = map.FindCell(id)?.Members.Count() ?? 0;
         var known = previous?.Cells.FirstOrDefault(cell => cell.Id == id)?.AllNodes ?? [];
         AllNodes = [.. Nodes, .. known.Except(Nodes).Take(memberCount - Nodes.Count)];

@@ -34,7 +34,7 @@ internal static class CommandAudit
         (call.Command as ScriptInvocation)?.AuditDeferredDenials();
         if (!IsAudited(call) && !(IsDenial(call.Rejection ?? error) && call.Server.Audit.Kind != AuditKind.Off))
             return;
-        // StackExchange.Redis sends this read whatever the prefixes of its user, and ignores the denial.
+        // StackExchange.Redis sends this read regardless of its user's key prefixes, and ignores the denial.
         if (StackExchangeRules.ReadsTieBreaker(call))
             return;
         // A rejected command has certainly not run, even if its connection closed before the response was sent.

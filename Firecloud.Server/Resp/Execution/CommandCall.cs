@@ -63,7 +63,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>True if the command processes so many elements that it is expected to take milliseconds.</summary>
     public bool IsLong { get; set; }
 
-    /// <summary>Gets or sets the time for which the command was evaluated in transactions.</summary>
+    /// <summary>Gets or sets the time spent evaluating the command in transactions.</summary>
     public TimeSpan RunTime { get; set; }
 
     /// <summary>The error with which the command was rejected before its handler ran, or null.</summary>

@@ -4,16 +4,16 @@ using Firecloud.Actors.Load;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Reports the commands of a connection to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so that wait
-/// counts only for the first of them. Each command is also charged its own <see cref="CommandCall.RunTime"/>.
+/// Reports a connection's commands to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so only the first
+/// is charged for the waiting time. Each command is also charged its own <see cref="CommandCall.RunTime"/>.
 /// </summary>
 /// <param name="load">The monitor of the node.</param>
 internal sealed class CommandMeter(LoadMonitor load)
 {
     private long _startTimestamp;
-    private TimeSpan _runTime; // The total run time of the commands since the start.
+    private TimeSpan _runTime; // The total run time of the commands since _startTimestamp.
 
-    /// <summary>Starts the measurement of the next command, and discards the time in which the connection has waited.</summary>
+    /// <summary>Starts measuring the next command, and discards the time that the connection has spent waiting.</summary>
     public void Restart()
     {
         _startTimestamp = Stopwatch.GetTimestamp();

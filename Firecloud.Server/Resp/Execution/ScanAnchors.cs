@@ -38,7 +38,7 @@ internal sealed class ScanAnchors(FirecloudNode node)
     // The recent anchors, indexed by the low bits of their cursors. A new anchor replaces the previous one in its slot.
     private readonly byte[]?[] _cache = new byte[CacheSlots][];
 
-    // The keys of recently searched leaves, so that a client that alternates between nodes does not cause a search per call.
+    // Caches the keys of recently searched leaves, so that a client that alternates between nodes causes few searches.
     private readonly List<Key>?[] _listings = new List<Key>[ListingSlots];
 
     private int Shards => node.Configuration.Shards;

@@ -18,7 +18,7 @@ internal sealed class ScriptInvocation : StoreCommand
     // because the buffer does not count toward the client's memory limit.
     private const int MaxDeferredDenialBytes = 8 * 1024;
 
-    // The timeout of a script that has read this much is probably due to its size, and not to an outage.
+    // If a script times out after reading this many bytes, the cause is probably the amount of data rather than an outage.
     private const int MinLargeReadBytes = 2 << 20;
 
     private readonly int _keyCount;

@@ -12,11 +12,11 @@ namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
 /// The rules that move StackExchange.Redis away from a member that is stopping or demoted. An instance selects the role that INFO
-/// reports on one connection, which is otherwise master.
+/// reports on one connection. The default role is master.
 /// </summary>
 internal sealed class StackExchangeRules
 {
-    /// <summary>The limit on the requests for a check, which the client ignores while it waits for a failed node.</summary>
+    /// <summary>The maximum number of check requests. The client ignores them while it waits for a failed node.</summary>
     public const int MaxCheckRequests = 60;
 
     public static readonly TimeSpan CheckRequestInterval = TimeSpan.FromMilliseconds(250);
@@ -34,12 +34,12 @@ internal sealed class StackExchangeRules
     public bool NeedsCheck => _isMovable && !_isReplica;
 
     /// <summary>
-    /// Returns true if the client library is StackExchange.Redis. Its connection must not close with a response, because the
-    /// client would fail the commands behind it.
+    /// Returns true if the client library is StackExchange.Redis. The server must not close such a connection after a response,
+    /// because the client would fail the commands that it has already pipelined.
     /// </summary>
     public static bool AppliesTo(RespSession session) => session.Library.StartsWith("SE.Redis", StringComparison.Ordinal);
 
-    /// <summary>Returns true for the read that the client's handshake includes unless the client uses Sentinel.</summary>
+    /// <summary>Returns true for the GET of the tie-breaker key, which a handshake without Sentinel includes.</summary>
     public static bool ReadsTieBreaker(CommandCall call) =>
         call is { Count: 2, Spec.Name: "GET" } && call[1].AsSpan().SequenceEqual("__Booksleeve_TieBreak"u8);
 

@@ -37,7 +37,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private readonly ConcurrentDictionary<string, ChannelFeed> _feeds = [];
     private ulong _prefixLengths; // Bit N is set if an indexed prefix has N bytes.
 
-    /// <summary>Gets the channels on which patterns receive the server's own messages.</summary>
+    /// <summary>Gets the channels on which the server's own messages also reach pattern subscriptions.</summary>
     public byte[][] AnnouncedChannels { get; init; } = [];
 
     /// <summary>Gets the subscriptions to channels.</summary>

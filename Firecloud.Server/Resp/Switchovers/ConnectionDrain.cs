@@ -24,7 +24,7 @@ internal enum DrainState
     /// <summary>The connections close between two commands, except those of Sentinel.</summary>
     Closing,
 
-    /// <summary>Sentinel closes last, because some clients abandon their other commands when they lose it.</summary>
+    /// <summary>The Sentinel connections close last, because some clients abandon other commands when Sentinel closes.</summary>
     ClosingSentinel,
 
     Closed,
@@ -33,7 +33,7 @@ internal enum DrainState
 /// <summary>The state machine that moves the clients of a leaving node. See "Switchover" in docs/internals/protocol.md.</summary>
 internal sealed class ConnectionDrain
 {
-    // All durations are parts of the node's drain, whose last three sixteenths remain for the coordinator.
+    // All durations are sixteenths of the node's drain timeout. The last three sixteenths are left for the coordinator.
     private const int UnitMs = NodeDrain.TimeoutSeconds * 1000 / 16;
     private const int FollowPeriodMs = 5 * UnitMs;
     private const int LastResponseTimeoutMs = 2 * UnitMs;
@@ -47,7 +47,7 @@ internal sealed class ConnectionDrain
 
     public bool RefusesClients => State >= DrainState.LastResponses;
 
-    /// <summary>Gets a value indicating whether only a new view or a request to stop can change the state.</summary>
+    /// <summary>Gets a value indicating whether only a new service view or a stop request can change the state.</summary>
     public bool IsSteady => State is DrainState.Serving or DrainState.Shedding;
 
     /// <summary>Makes at most one transition, and returns true if it did.</summary>

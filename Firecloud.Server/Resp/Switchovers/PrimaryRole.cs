@@ -1,5 +1,5 @@
 // Some clients react to the announcement of a new primary by closing their connections and resending the commands that have no
-// response. No command may therefore be in progress from the release of the role until those clients have left.
+// response. No command may therefore be in progress from the release of the primary role until those clients have left.
 namespace Firecloud.Server.Resp.Switchovers;
 
 internal enum RoleState
@@ -23,14 +23,14 @@ internal enum RoleState
     /// <summary>Clients are paused between any two commands, and the commands in progress complete.</summary>
     PausingCommands,
 
-    /// <summary>The node has released the role, and waits for the claim of its successor.</summary>
+    /// <summary>The node has released the primary role, and waits for its successor to claim it.</summary>
     Released,
 
     /// <summary>The node remains paused while the clients react to the announcement.</summary>
     Settling,
 }
 
-/// <summary>The state machine that claims and releases the role of the primary. See "Switchover" in docs/internals/protocol.md.</summary>
+/// <summary>Claims and releases the primary role. See "Switchover" in docs/internals/protocol.md.</summary>
 /// <param name="startMs">The time at which the server starts, in milliseconds.</param>
 /// <param name="maxStartPauseMs">The time for which clients may wait for a starting node, in milliseconds.</param>
 internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
@@ -58,7 +58,7 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
 
     public bool SplitsPipelines => State >= RoleState.PausingCommands;
 
-    /// <summary>Gets a value indicating whether only a new view can change the state.</summary>
+    /// <summary>Gets a value indicating whether only a new service view can change the state.</summary>
     public bool IsSteady => State is RoleState.Standby or RoleState.Primary;
 
     /// <summary>Makes at most one transition, and returns true if it did. The next input must reflect the new state.</summary>
@@ -103,7 +103,7 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
         {
             RoleState.Claiming => FailoverDelayMs,
             RoleState.PausingCommands => SlowCommandTimeoutMs,
-            // The cause of a delay in the earlier steps is likely to delay the announcement and the clients too.
+            // Anything that delayed the earlier steps is likely to delay the announcement and the clients too.
             RoleState.Settling => _stepMs + Math.Min(nowMs - _pauseStartMs, MaxPauseExtensionMs),
             _ => _stepMs,
         };

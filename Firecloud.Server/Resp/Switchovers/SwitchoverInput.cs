@@ -21,7 +21,7 @@ internal readonly record struct SwitchoverInput
     /// <summary>Gets the time of a monotonic clock, in milliseconds.</summary>
     public long NowMs { get; init; }
 
-    /// <summary>Gets the time in which the most distant member or client reacts to this node, in milliseconds.</summary>
+    /// <summary>Gets how long the most distant member or client takes to react to this node, in milliseconds.</summary>
     public long NoticePeriodMs { get; init; }
 
     public StopRequest Stop { get; init; }
@@ -30,10 +30,10 @@ internal readonly record struct SwitchoverInput
 
     public bool HasQuorum { get; init; }
 
-    /// <summary>Gets a value indicating whether this node is the best candidate for the role of the primary.</summary>
+    /// <summary>Gets a value indicating whether this node is the best candidate for the primary role.</summary>
     public bool IsPreferred { get; init; }
 
-    /// <summary>Gets a value indicating whether a reachable member other than this node has claimed the role.</summary>
+    /// <summary>Gets a value indicating whether another reachable member has claimed the primary role.</summary>
     public bool HasOtherPrimary { get; init; }
 
     /// <summary>Gets a value indicating whether the primary has become unreachable and has no successor yet.</summary>

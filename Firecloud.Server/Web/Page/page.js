@@ -168,7 +168,7 @@ function buildNotes(routes) {
     if (s) addNote(s.votesReachable < s.votesNeeded ? "bad" : critical.length ? "warn" : "good",
         `Reachable votes: ${s.votesReachable} (quorum: ${s.votesNeeded}, total: ${s.members.reduce((sum, m) => sum + m.votes, 0)})`,
         s.serving && critical.length > 0 && `. The cluster loses its quorum if ${formatList(critical, "or")} fails.`);
-    if (s?.refusesCacheWrites) addNote("warn", "The writes of caches are refused, because eviction has not freed enough space.");
+    if (s?.refusesCacheWrites) addNote("warn", "Cache writes are refused, because eviction has not freed enough space.");
     if (s?.change) addNote("warn", `Membership change in progress: ${s.change}`);
     for (const n of nodes) {
         if (n.status?.store?.full) addNote("bad", `The disk of ${n.address} is full, so the node cannot store new values.`);

@@ -88,7 +88,7 @@ public sealed class ReserveGuardTests
     }
 
     [Fact]
-    public void Write_cannot_add_more_live_data_than_its_tier_has_left()
+    public void Write_cannot_add_more_live_data_than_the_remaining_budget_of_its_tier()
     {
         SetBudget(new ReserveBudget(5000, 5000));
 

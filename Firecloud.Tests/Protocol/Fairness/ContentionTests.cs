@@ -33,7 +33,7 @@ public class ContentionTests
     }
 
     [Fact]
-    public void Heavy_work_yields_after_the_timer_of_the_node_has_been_late_twice_in_a_row()
+    public void Heavy_work_yields_after_the_node_timer_has_been_late_twice_in_a_row()
     {
         long[] samples = [50, 0, 50, 50];
         var yields = samples.Select(lateMs =>

@@ -142,7 +142,7 @@ public class GatewayAttemptTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Gateway_repeats_a_takeover_request_only_while_its_member_is_preferred(bool hasMasterReturned)
+    public void Gateway_repeats_a_takeover_request_only_while_the_recipient_is_the_preferred_owner(bool hasMasterReturned)
     {
         _bench.Gateway.SetReachable([1, 2, 3]);
         _bench.Submit(Make.Put("v"));
@@ -158,7 +158,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_allows_for_the_transfer_of_a_large_request_before_it_retries()
+    public void Gateway_delays_the_retry_of_a_large_request_by_its_transfer_time()
     {
         _bench.AnnounceBallot();
         _bench.Submit(Operation.Put(new byte[8 << 20]));

@@ -11,7 +11,7 @@ public class LargeLeafTests
 {
     private const int StoredKeys = 4000;
 
-    // The numbers of keys in two leaves, in key order. The last 400 are not stored initially.
+    // The numeric IDs of the keys in two leaves, in key order. The last 400 keys are not stored initially.
     private static readonly int[] Keys =
     [
         .. Enumerable.Range(0, 999_999).Where(number => ReplicaGroup.KeyOf(number).Leaf < 2).Take(StoredKeys + 400),
@@ -91,7 +91,7 @@ public class LargeLeafTests
     }
 
     [Fact]
-    public void VersionServer_responds_with_a_part_before_the_request_times_out()
+    public void VersionServer_sends_a_partial_response_before_the_request_times_out()
     {
         var responses = new List<VersionsResponse>();
         var server = new VersionServer(_group.Stores[0], 0, 1 << 20, (_, response) => responses.Add((VersionsResponse)response));
@@ -105,7 +105,7 @@ public class LargeLeafTests
 
     // Version 1.0.0-rc.3 requests all missing records of a leaf at once.
     [Fact]
-    public void Response_to_a_request_for_many_records_reads_only_the_first_of_them()
+    public void AntiEntropy_truncates_the_response_to_a_request_for_many_records()
     {
         var response = AntiEntropy.OnRequest(new RecordsRequest(0, Nonce: 1, [.. Keys.Select(ReplicaGroup.KeyOf)]));
         Assert.Equal(Keys[..ReadBudget.MaxReads].Select(ReplicaGroup.KeyOf), response.Records.Select(record => record.Key));

@@ -41,7 +41,7 @@ public sealed class LargeTransactionTests
     }
 
     [Fact]
-    public void Attempt_that_is_too_large_for_the_log_passes_its_added_keys_to_the_next_one()
+    public void Attempt_that_is_too_large_for_the_log_passes_its_added_keys_to_the_next_attempt()
     {
         var transaction = Create(keyCount: 2);
         var added = new TransactionKey(new Key("added"), mayWrite: true);
@@ -107,7 +107,7 @@ public sealed class LargeTransactionTests
 
     [Theory]
     [InlineData(0, 3, false), InlineData(30_000, 9, true), InlineData(30_000, 99, false)]
-    public void Conflict_selects_the_longer_timeout(int contendedTimeoutMs, int conflicts, bool commits)
+    public void Transaction_uses_the_contended_timeout_after_a_conflict(int contendedTimeoutMs, int conflicts, bool commits)
     {
         var transaction = Create(keyCount: 1, contendedTimeoutMs);
         _getOutcome = operation =>

@@ -17,8 +17,8 @@ internal static class ApplicationsBench
         Publish = Publish,
     };
 
-    // The other stores run after Firecloud, whose nodes then stay paused. Running nodes would take CPU time from those stores,
-    // and resumed nodes would add Prepare rounds to the costs.
+    // Firecloud runs first, and its nodes stay paused while the other stores run. Running nodes would take CPU time from those
+    // stores, and measuring Firecloud after a pause would add Prepare rounds to its costs.
     private const int ReferenceStage = 1;
 
     private const int Entities = 100;

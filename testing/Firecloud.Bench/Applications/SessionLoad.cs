@@ -6,8 +6,8 @@ using Microsoft.Extensions.Caching.StackExchangeRedis;
 namespace Firecloud.Bench.Applications;
 
 /// <summary>
-/// Makes the calls of ASP.NET Core's session middleware. A request loads its session. It then stores the session if it has
-/// changed it, and otherwise refreshes the expiration.
+/// Makes the same calls as ASP.NET Core's session middleware. Each request loads its session, and then either stores the changed
+/// session or refreshes the expiration of the unchanged one.
 /// </summary>
 internal static class SessionLoad
 {

@@ -124,7 +124,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     /// <summary>Encodes and decodes a message if the run serializes messages, and otherwise returns it unchanged.</summary>
     public object PassThroughCodec(object message) => _codec is null ? message : _codec.Decode(_codec.Encode(message));
 
-    /// <summary>Sends a message, or its form with deltas if that is given. The invariants see the complete message.</summary>
+    /// <summary>Sends a message, or its delta form if one is given. The invariant checks see the complete message.</summary>
     public void Send(int from, int to, object message, uint epoch, ReplicaRequest? deltas = null)
     {
         SentCount++;

@@ -23,7 +23,7 @@ internal static class Polling
     public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(DefaultTimeoutSeconds * TimeFactor);
 
     /// <summary>
-    /// Gets a timeout for an operation that must not wait for its timeout. If it does wait, <see cref="Timeout"/> expires first.
+    /// Gets a request timeout that a test must never reach. If the request hangs, <see cref="Timeout"/> expires first.
     /// </summary>
     public static TimeSpan LongTimeout { get; } = TimeSpan.FromMinutes(10);
 

@@ -243,7 +243,7 @@ internal static class PushCommands
         return coversAllKeys ? [] : null;
     }
 
-    // A pattern that is expensive to match is treated like *, which costs its subscriber only a needless watch.
+    // A pattern that is expensive to match is treated like *. At worst, its subscriber gets an unnecessary watch.
     private static bool MayMatchEventChannel(byte[] pattern)
     {
         var budget = MaxEventMatchSteps;

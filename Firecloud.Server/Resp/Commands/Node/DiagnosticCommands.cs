@@ -3,7 +3,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands.Node;
 
-/// <summary>Implements the commands that monitors poll. Without the feature, they respond as Redis does.</summary>
+/// <summary>Implements SLOWLOG, LATENCY and MODULE, which monitoring tools poll. The last two return no entries.</summary>
 internal static class DiagnosticCommands
 {
     public static readonly CommandSpec[] All =

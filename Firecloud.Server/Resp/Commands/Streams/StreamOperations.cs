@@ -5,11 +5,11 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
-/// <summary>Runs the functions of stream commands.</summary>
+/// <summary>Wraps the delegate with which a stream command reads or edits its stream in a collection operation.</summary>
 internal static class StreamOperations
 {
     /// <summary>Returns the cluster time. Call it inside an operation, which can run long after it was planned.</summary>
-    /// <remarks>It is the lower bound, because an ID in the future would raise all later IDs of its stream.</remarks>
+    /// <remarks>The result is the time's lower bound, because an ID in the future would raise all later stream IDs.</remarks>
     public static long GetNowMs(this CommandCall call) => call.Server.Node.ClusterTime.EarliestMs;
 
     public static CollectionOperation CreateRead(Action<StreamTree> read) =>

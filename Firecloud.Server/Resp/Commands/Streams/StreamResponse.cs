@@ -35,7 +35,7 @@ internal sealed class StreamResponse
 
     public static StreamResponse Row(params StreamResponse[] items) => new(writer => writer.Array(items.Length), items);
 
-    /// <summary>Creates an array whose items are described while it is written, when the stream can no longer be used.</summary>
+    /// <summary>Creates an array whose items are converted lazily. The conversion must not access the stream.</summary>
     public static StreamResponse Sequence<T>(IReadOnlyCollection<T> items, Func<T, StreamResponse> describe) =>
         new(writer => writer.Array(items.Count), items.Select(describe));
 
