@@ -26,6 +26,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// result is 0 or a power of two, so that it rarely changes.
     /// </summary>
     /// <param name="fileCount">The number of blob files.</param>
+    /// <param name="fileSizes">The size of each blob file, oldest first. It is read only as far as necessary.</param>
     /// <param name="totalBytes">The size of all blob files.</param>
     /// <param name="garbageBytes">The size of the obsolete values in these files.</param>
     /// <param name="freeBytes">The space that the copies may take.</param>
@@ -34,6 +35,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
     public static double GetAgeCutoff(
         long fileCount,
+        IEnumerable<long> fileSizes,
         long totalBytes,
         long garbageBytes,
         long freeBytes,
@@ -51,8 +53,12 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         if (garbageBytes <= Math.Max(minBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
             return 0;
         // The copies are written before the old files are deleted. RocksDB applies the fraction to the number of files and rounds
-        // down, so assume that the oldest files are full, and select at least one file.
-        var filesThatFit = Math.Max(1, freeBytes / 2 / RocksTuning.BlobFileBytes);
+        // down, so select at least one file. Frequent compactions leave many small files, which must not be collected one by one.
+        var budgetBytes = Math.Max(freeBytes / 2, RocksTuning.BlobFileBytes);
+        var filesThatFit = Math.Max(
+            1,
+            fileSizes.Take((int)(fileCount / 4)).TakeWhile(bytes => (budgetBytes -= bytes) >= 0).Count()
+        );
         var parts = BitOperations.RoundUpToPowerOf2((ulong)Math.Max(4, (fileCount / (filesThatFit + 1)) + 1));
         return 1.0 / Math.Min(parts, 1ul << BitOperations.Log2((ulong)fileCount));
     }
@@ -68,6 +74,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
                 ? 0
                 : GetAgeCutoff(
                     directory.GetNumericProperty("rocksdb.num-blob-files"),
+                    directory.GetBlobFileSizes(),
                     directory.GetNumericProperty("rocksdb.live-blob-file-size"),
                     _garbageBytes,
                     directory.Space.IsFull ? directory.Space.FreeBytes : directory.Space.HeadroomBytes,

@@ -187,6 +187,15 @@ internal sealed class RocksDirectory : IDisposable
     public ReserveBudget MeasureBudget() =>
         Space.IsFull ? Space.MeasureBudget(GetSize().SizeBytes, BufferedBytes, IsCompacting) : ReserveBudget.Unlimited;
 
+    /// <summary>Enumerates the sizes of the blob files, oldest first.</summary>
+    public IEnumerable<long> GetBlobFileSizes()
+    {
+        // The names are ascending numbers. A compaction can delete a file at any time.
+        var files = new DirectoryInfo(_directory).EnumerateFiles("*.blob").OrderBy(file => file.Name.Length);
+        foreach (var file in files.ThenBy(file => file.Name, StringComparer.Ordinal))
+            yield return file.Exists ? file.Length : 0;
+    }
+
     /// <summary>Returns the status with the headroom changes that the next flush and the running compaction will cause.</summary>
     public DiskSpaceStatus MeasurePendingChanges(DiskSpaceStatus space)
     {

@@ -19,6 +19,9 @@ internal sealed class StorageSettings
     // A node needs about one processor to receive and to store this many bytes per second.
     private const long CompactionRatePerProcessor = 64 * MiB;
 
+    // The temporary space for the large values that one compaction copies on a nearly full disk.
+    private const long CompactionStepBytes = 32 * MiB;
+
     private const long MemoryBytesPerCompaction = 512 * MiB;
     private const int MaxParallelCompactions = 4;
 
@@ -108,7 +111,7 @@ internal sealed class StorageSettings
     /// </summary>
     public long GetCacheMarginBytes(long capacityBytes)
     {
-        var inFlightBytes = IsOnDisk ? 3 * StoreOptions.WriteBufferBytes : 8 * MiB;
+        var inFlightBytes = IsOnDisk ? (2 * StoreOptions.WriteBufferBytes) + CompactionStepBytes : 8 * MiB;
         return Caches.IsEmpty ? 0 : Math.Max(capacityBytes / 25, Math.Min(inFlightBytes, capacityBytes / 3));
     }
 

@@ -151,7 +151,16 @@ public sealed class DiskSpaceTests : IDisposable
         Assert.NotEqual(0, GetCutoff(isUrgent: true));
 
         static double GetCutoff(bool isUrgent) =>
-            BlobCollector.GetAgeCutoff(100, 3000L << 20, 100 << 20, 200 << 20, 0, isCollecting: false, isUrgent);
+            BlobCollector.GetAgeCutoff(
+                100,
+                Enumerable.Repeat(30L << 20, 100),
+                3000L << 20,
+                100 << 20,
+                200 << 20,
+                0,
+                isCollecting: false,
+                isUrgent
+            );
     }
 
     private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, parallelCompactionBytes: 0, () => FreeBytes);
