@@ -191,7 +191,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         var valueBudgetBytes = Math.Max(LimitBytes / 8, MinValueBudgetBytes);
         // A recovering store must be able to copy all records of the other members, which may have exceeded the limit.
         var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + Math.Max(LimitBytes / 2, 2 * valueBudgetBytes);
-        // One large value or commit can exceed the store's limit by its own size, which must not use up the budget.
+        // One large value or commit can overshoot the store's limit. The budget must exceed that overshoot.
         valueBudgetBytes = Math.Max(valueBudgetBytes, 2 * _largestValueBytes);
         var valueBytes = LimitBytes + valueBudgetBytes - RecordBytes;
         _isFull = RecordBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);

@@ -73,7 +73,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Cache_cannot_fill_the_other_members_if_the_master_has_more_space()
+    public async Task Cache_does_not_fill_the_stores_that_are_smaller_than_that_of_the_master()
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings);
         await _cluster.CrashAsync(0);

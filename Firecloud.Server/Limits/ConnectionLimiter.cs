@@ -207,7 +207,7 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
         }
     }
 
-    /// <summary>Returns the oldest connections that may be evicted. The oldest eighth of the list is exempt.</summary>
+    /// <summary>Skips the oldest eighth of the connections, and returns the next oldest ones for eviction.</summary>
     /// <param name="connections">All unauthenticated connections of a server, from oldest to newest.</param>
     public static List<T> GetEvictionCandidates<T>(List<T> connections)
     {

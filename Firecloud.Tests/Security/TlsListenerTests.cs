@@ -165,7 +165,7 @@ public sealed class TlsListenerTests
     }
 
     [Fact]
-    public async Task HandshakeQueue_alternates_between_fairness_to_addresses_and_progress_of_handshakes()
+    public async Task HandshakeQueue_alternates_between_picking_by_address_and_by_handshake_progress()
     {
         var queue = new HandshakeQueue();
         string[] names = ["a1", "a2", "a3 begun", "a4", "b1", "a5", "a6"];

@@ -59,7 +59,7 @@ internal static class RestoreCommand
             var isCell = result.GetResult(Cell) is not null;
             var selectsKeys = KeyOptions.Any(option => result.GetResult(option) is not null);
             if (isCell && result.GetValue(IgnoreVersions))
-                result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
+                result.AddError("The restore of a lost cell always raises the versions of keys. Omit --ignore-versions.");
             if (isCell && (selectsKeys || result.GetValue(Overwrite)))
                 result.AddError("--cell restores all keys of a cell. Omit --prefix, --database, --add-prefix and --overwrite.");
             if (!isCell && result.GetValue(OtherCluster))

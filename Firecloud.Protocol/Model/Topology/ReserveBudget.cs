@@ -83,7 +83,7 @@ internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
         return bytes >> droppedBits << droppedBits;
     }
 
-    // Withholds a part of the initial budget for values.
+    // Returns the value budget minus the given number of eighths of its initial size.
     private long GetValueBytes(int withheldEighths)
     {
         var withheldBytes = (TotalBytes - ValueBytes) / 4 * withheldEighths;

@@ -37,7 +37,7 @@ internal sealed class ClusterCell
         Id = id;
         IsReachable = isReachable;
         Nodes = [.. addresses.Select(ClusterNode.Parse)];
-        // Cells report only running members, so stopped ones come from the previous topology. The cap drops removed members.
+        // Cells omit stopped members, so take them from the previous topology, up to the current member count.
         var memberCount = map.FindCell(id)?.Members.Count() ?? 0;
         var known = previous?.Cells.FirstOrDefault(cell => cell.Id == id)?.AllNodes ?? [];
         AllNodes = [.. Nodes, .. known.Except(Nodes).Take(memberCount - Nodes.Count)];

@@ -21,7 +21,7 @@ internal enum DrainState
     /// <summary>The node waits for the clients that are busy or that follow Sentinel late.</summary>
     Lingering,
 
-    /// <summary>The connections close between two commands, except those of Sentinel.</summary>
+    /// <summary>All connections other than Sentinel connections are closed between two commands.</summary>
     Closing,
 
     /// <summary>The Sentinel connections close last, because some clients abandon other commands when Sentinel closes.</summary>

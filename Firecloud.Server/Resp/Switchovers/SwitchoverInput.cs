@@ -54,7 +54,7 @@ internal readonly record struct SwitchoverInput
     /// <summary>Gets a value indicating whether a client waits for this node to complete a command.</summary>
     public bool HasRunningCommands { get; init; }
 
-    /// <summary>Gets a value indicating whether a client will probably follow Sentinel if its connection stays open.</summary>
+    /// <summary>Gets a value indicating whether a client is still likely to switch nodes through Sentinel.</summary>
     public bool HasLateFollowers { get; init; }
 
     public bool HasSentinelClients { get; init; }

@@ -75,7 +75,7 @@ public class ContentionTests
     }
 
     [Theory, InlineData(5, 20), InlineData(300, 900)]
-    public void Slow_request_extends_the_protection_of_its_user(int durationMs, int protectedMs)
+    public void Slow_request_makes_other_users_yield_for_longer(int durationMs, int protectedMs)
     {
         var scheduler = new RequestScheduler<PendingRequest>(long.MaxValue, 4096, null, _pacer);
         var request = Put("a", _light, 1);

@@ -47,7 +47,7 @@ public class LargeLeafTests
     }
 
     [Fact]
-    public void Comparison_covers_the_whole_leaf_when_the_member_resumes_in_its_middle()
+    public void Comparison_covers_the_whole_leaf_when_the_member_resumes_mid_leaf()
     {
         var leaf = ReplicaGroup.KeyOf(Keys[0]).Leaf;
         _group.Put([0, 1, 2], Keys[..1], sequence: 2);

@@ -16,8 +16,8 @@ internal static class SlowLogCommand
         Subcommands = ["GET", "LEN", "RESET"],
         Summary = "Reads or clears the node's log of slow requests, which covers all protocols.",
         Differences =
-            "An entry has only the command, the hash of its script and its first key. The duration includes waits. "
-            + "The client's name starts with the user's. Only an administrator sees or clears the entries of other users.",
+            "An entry has only the command, the script hash and the first key. The duration includes waits. "
+            + "The client name starts with the user name. Only an administrator sees or clears the entries of other users.",
         Plan = Plan,
     };
 
