@@ -53,8 +53,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         if (garbageBytes <= Math.Max(minBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
             return 0;
         // The copies are written before the old files are deleted. RocksDB applies the fraction to the number of files and rounds
-        // down, so select at least one file. Frequent compactions leave many small files, which must not be collected one by one.
-        var budgetBytes = Math.Max(freeBytes / 2, RocksTuning.BlobFileBytes);
+        // down, so select at least one file.
+        var budgetBytes = freeBytes / 2;
         var filesThatFit = Math.Max(
             1,
             fileSizes.Take((int)(fileCount / 4)).TakeWhile(bytes => (budgetBytes -= bytes) >= 0).Count()
@@ -77,7 +77,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
                     directory.GetBlobFileSizes(),
                     directory.GetNumericProperty("rocksdb.live-blob-file-size"),
                     _garbageBytes,
-                    directory.Space.IsFull ? directory.Space.FreeBytes : directory.Space.HeadroomBytes,
+                    GetSpaceForCopies(),
                     headroomBytes,
                     isCollecting: _ageCutoff > 0,
                     isUrgent
@@ -93,5 +93,14 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         {
             // The next call retries. If the disk has failed, the next write reports it.
         }
+    }
+
+    // Copies should not make the store full. With little headroom, they may take more, or small files would be collected one by
+    // one. They must always fit on the disk, because a failed compaction reclaims nothing.
+    private long GetSpaceForCopies()
+    {
+        var space = directory.Space;
+        var wantedBytes = Math.Max(space.HeadroomBytes, 2L * RocksTuning.BlobFileBytes);
+        return space.IsFull ? space.FreeBytes : Math.Min(wantedBytes, space.FreeBytes);
     }
 }

@@ -32,10 +32,17 @@ internal sealed class SmallDisk : IDisposable
         File.Delete(path);
         if (freeBytes < 0)
             return;
-        using var file = File.Create(path);
-        var (block, remaining) = (new byte[64 << 10], FreeBytes - freeBytes);
-        for (; remaining > 0; remaining -= block.Length)
-            file.Write(block, 0, (int)Math.Min(remaining, block.Length));
+        using var file = File.Create(path, bufferSize: 0);
+        var block = new byte[64 << 10];
+        try
+        {
+            for (long remaining; (remaining = FreeBytes - freeBytes) > 0; )
+                file.Write(block, 0, (int)Math.Min(remaining, block.Length));
+        }
+        catch (IOException) when (freeBytes == 0)
+        {
+            // A running node has taken the last bytes.
+        }
     }
 
     public void Dispose()

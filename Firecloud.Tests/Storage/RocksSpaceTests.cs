@@ -134,7 +134,8 @@ public sealed class RocksSpaceTests : IDisposable
     [InlineData(330, 10_000, 600, 200, false, 2)]
     [InlineData(330, 10_000, 600, 70, false, 1)] // The disk is almost exhausted.
     [InlineData(3, 10, 80, 100_000, false, 1)] // One file is collected although a quarter of 3 files rounds down to 0.
-    [InlineData(128, 30, 130, 10, true, 32, 1)] // Many small files fit at a time.
+    [InlineData(128, 30, 130, 64, true, 32, 1)] // Many small files fit at a time.
+    [InlineData(128, 30, 130, 10, true, 4, 1)] // On a full disk, only a few of them do.
     // The average file is small, but the oldest files have the maximum size.
     [InlineData(4000, 10_000, 600, 200, false, 3)]
     public void BlobCollector_copies_values_only_if_there_is_much_garbage_and_the_copies_fit_on_the_disk(
