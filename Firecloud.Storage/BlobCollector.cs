@@ -65,19 +65,24 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
 
     /// <summary>Starts or stops the garbage collection.</summary>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
+    /// <param name="hasCaches">True if eviction causes frequent compactions, which leave many small files.</param>
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
-    public void Poll(long headroomBytes, bool isUrgent)
+    public void Poll(long headroomBytes, bool hasCaches, bool isUrgent)
     {
+        // Assuming the maximum size leaves more of a small disk to flushes.
+        var fileSizes = hasCaches
+            ? directory.GetBlobFileSizes()
+            : Enumerable.Repeat<long>(RocksTuning.BlobFileBytes, int.MaxValue);
         _garbageBytes = directory.GetNumericProperty("rocksdb.live-blob-file-garbage-size");
         var cutoff =
             _garbageBytes == 0
                 ? 0
                 : GetAgeCutoff(
                     directory.GetNumericProperty("rocksdb.num-blob-files"),
-                    directory.GetBlobFileSizes(),
+                    fileSizes,
                     directory.GetNumericProperty("rocksdb.live-blob-file-size"),
                     _garbageBytes,
-                    GetSpaceForCopies(),
+                    hasCaches ? GetSpaceForCopies() : directory.Space.FreeBytes,
                     headroomBytes,
                     isCollecting: _ageCutoff > 0,
                     isUrgent

@@ -328,8 +328,9 @@ internal sealed class RocksRecordStore : IOpenStore
         if (!budget.IsReadOnly)
         {
             var headroomBytes = Math.Max(0, status.SettledHeadroomBytes - cacheMarginBytes);
-            _directory.Blobs.Poll(headroomBytes, isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
-            _directory.Compactor.Poll(headroomBytes, hasCaches: cacheMarginBytes > 0);
+            var hasCaches = cacheMarginBytes > 0;
+            _directory.Blobs.Poll(headroomBytes, hasCaches, isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
+            _directory.Compactor.Poll(headroomBytes, hasCaches);
         }
         return status with { ReclaimableBytes = _directory.Compactor.ReclaimableBytes };
     }
