@@ -4,7 +4,9 @@ using Firecloud.Extensions;
 using Firecloud.Protocol.Model;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
 using NSubstitute;
 using Xunit;
 
@@ -25,15 +27,18 @@ public sealed class HybridCacheCheckTests
     }
 
     [Theory]
-    [InlineData("tag:", true, "wrote the keys [tag:self-check] instead of __MSFT_HCT__self-check")]
-    [InlineData(HybridCacheStorage.TagKeyPrefix, false, "did not pass its cancellation token")]
-    public void Check_names_the_changed_detail_and_the_remedy(string prefix, bool forwardsToken, string expected)
+    [InlineData("tag:", true)]
+    [InlineData(HybridCacheStorage.TagKeyPrefix, false)]
+    public void Check_rejects_a_HybridCache_that_removes_tags_differently(string prefix, bool forwardsToken)
     {
+        var distributed = new FirecloudCache(Substitute.For<IFirecloudClient>(), "cache:", TimeProvider.System);
+        using var storage = new HybridCacheStorage(distributed, Options.Create(new MemoryCacheOptions()));
+
         var error = Assert.Throws<NotSupportedException>(() =>
-            HybridCacheCheck.Run(recorder => new ChangedCache(recorder, prefix, forwardsToken))
+            storage.CheckTagRemoval(new ChangedCache(storage, prefix, forwardsToken))
         );
 
-        Assert.Contains(expected, error.Message, StringComparison.Ordinal);
+        Assert.Contains("did not write the key __MSFT_HCT__", error.Message, StringComparison.Ordinal);
         Assert.Contains("upgrade Firecloud", error.Message, StringComparison.Ordinal);
     }
 

@@ -27,11 +27,11 @@ internal sealed class FirecloudHybridCache : HybridCache
 
     public FirecloudHybridCache(IServiceProvider services, FirecloudCache distributed)
     {
-        HybridCacheCheck.Run(recorder => new Generation(services, distributed, recorder).Cache);
         _services = services;
         _distributed = distributed;
         _defaultFlags = services.GetRequiredService<IOptions<HybridCacheOptions>>().Value.DefaultEntryOptions?.Flags ?? default;
         _current = new Generation(services, distributed);
+        _current.Storage.CheckTagRemoval(_current.Cache);
     }
 
     public override ValueTask<T> GetOrCreateAsync<TState, T>(
@@ -128,12 +128,10 @@ internal sealed class FirecloudHybridCache : HybridCache
     private sealed class Generation : IServiceProvider
     {
         private readonly IServiceProvider _services;
-        private readonly IDistributedCache? _recorder;
 
-        public Generation(IServiceProvider services, FirecloudCache distributed, IDistributedCache? recorder = null)
+        public Generation(IServiceProvider services, FirecloudCache distributed)
         {
             _services = services;
-            _recorder = recorder;
             Storage = new HybridCacheStorage(distributed, services.GetRequiredService<IOptions<MemoryCacheOptions>>());
             Cache = (HybridCache)(
                 Standard.ImplementationFactory?.Invoke(this)
@@ -155,8 +153,7 @@ internal sealed class FirecloudHybridCache : HybridCache
         }
 
         public object? GetService(Type serviceType) =>
-            serviceType == typeof(IMemoryCache) ? Storage
-            : serviceType == typeof(IDistributedCache) ? _recorder ?? Storage
+            serviceType == typeof(IMemoryCache) || serviceType == typeof(IDistributedCache) ? Storage
             : serviceType == typeof(IServiceProvider) ? this
             : _services.GetService(serviceType);
     }

@@ -7,6 +7,7 @@
 using System.Buffers;
 using Firecloud.Client;
 using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.Options;
 using Microsoft.Extensions.Primitives;
@@ -33,6 +34,7 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     private readonly long[] _lastInvalidations = new long[16384];
     private long _sequence;
     private volatile bool _isRetired;
+    private string? _lastLocalOnlyKey;
 
     // Completes when HybridCache has received the removal time of the wildcard tag, which it requests in its constructor. Until
     // then, HybridCache would treat removed entries as valid, so the other reads wait for this task.
@@ -43,6 +45,21 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     /// only locally.
     /// </summary>
     public static CancellationToken LocalOnly => LocalOnlySource.Token;
+
+    /// <summary>Checks how a cache that uses this storage removes a tag, because any release may change these details.</summary>
+    /// <exception cref="NotSupportedException">It does not synchronously write the tag's key with the caller's token.</exception>
+    public void CheckTagRemoval(HybridCache cache)
+    {
+        const string Tag = "firecloud-self-check";
+        _ = cache.RemoveByTagAsync(Tag, LocalOnly).AsTask();
+        if (_lastLocalOnlyKey != TagKeyPrefix + Tag)
+            throw new NotSupportedException(
+                "AddFirecloudHybridCache cannot invalidate tags with Microsoft.Extensions.Caching.Hybrid "
+                    + $"{typeof(HybridCacheOptions).Assembly.GetName().Version}, because RemoveByTagAsync did not write the key "
+                    + $"{TagKeyPrefix}{Tag} with the caller's cancellation token. Use the lowest version of that package that "
+                    + "Firecloud.Extensions accepts, or upgrade Firecloud."
+            );
+    }
 
     /// <summary>
     /// Evicts the local copy of a key, and prevents in-flight cache fills for that key or tag from storing their values.
@@ -107,8 +124,13 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
 
     public async Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
     {
+        if (token == LocalOnly)
+        {
+            _lastLocalOnlyKey = key;
+            return;
+        }
         var fill = FindFill(key);
-        if (token == LocalOnly || (fill is not null && IsStale(fill)))
+        if (fill is not null && IsStale(fill))
             return;
         var write = distributed.WriteAsync(key, new ReadOnlySequence<byte>(value), options, fill?.Version, token);
         if (!await write.ConfigureAwait(false))
