@@ -50,11 +50,11 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
         _intervalStartMs = nowMs;
         var keys = _keys;
         _keys = new KeySample();
-        var increases = _counters.Select(each => (each.Key, Load: each.Value.TakeIncrease(interval))).ToList();
+        var rates = _counters.Select(each => (each.Key, Rates: each.Value.TakeRates(interval))).ToList();
         var oldestMs = time.UnixMs() - MaxSlowRequestAgeMs;
         _status = new LoadStatus(
-            LoadStatus.SelectBusiest(increases.Select(each => each.Load with { Name = each.Key.User })),
-            LoadStatus.SelectBusiest(increases.Select(each => each.Load with { Name = each.Key.Command })),
+            LoadStatus.SelectBusiest(rates.Select(each => new LoadEntry(each.Key.User, each.Rates.Calls, each.Rates.Ms))),
+            LoadStatus.SelectBusiest(rates.Select(each => new LoadEntry(each.Key.Command, each.Rates.Calls, each.Rates.Ms))),
             LoadStatus.SelectBusiest(keys.GetEntries(interval)),
             LoadStatus.SelectSlowest(SlowLog.GetEntries(user: null).Where(entry => entry.AtMs >= oldestMs))
         );
@@ -66,21 +66,18 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
         public long Failures;
         public long Ticks;
 
-        private CommandTotals _reported;
+        private (long Calls, long Ticks) _reported;
 
         public CommandTotals ToTotals((string User, string Command) key) =>
             new(key.User, key.Command, Calls, Failures, new(Ticks));
 
-        public LoadEntry TakeIncrease(TimeSpan interval)
+        /// <summary>Returns the calls and their milliseconds per second since the previous call of this method.</summary>
+        public (double Calls, double Ms) TakeRates(TimeSpan interval)
         {
             var previous = _reported;
-            _reported = ToTotals(default);
-            var durationMs = (_reported.Duration - previous.Duration).TotalMilliseconds;
-            return new LoadEntry(
-                "",
-                (_reported.Calls - previous.Calls) / interval.TotalSeconds,
-                durationMs / interval.TotalSeconds
-            );
+            _reported = (Calls, Ticks);
+            var durationMs = new TimeSpan(_reported.Ticks - previous.Ticks).TotalMilliseconds;
+            return ((_reported.Calls - previous.Calls) / interval.TotalSeconds, durationMs / interval.TotalSeconds);
         }
     }
 }
