@@ -21,8 +21,7 @@ public sealed class EvictionTests : IAsyncLifetime
         firecloud.advanced.storage.reserve = 24 MiB
         """;
 
-    private readonly string _root = Directory.CreateTempSubdirectory("firecloud-").FullName;
-    private readonly List<SmallDisk> _disks = [];
+    private readonly SmallDisks _disks = new();
     private InProcessCluster _cluster = null!;
 
     public Task InitializeAsync() => Task.CompletedTask;
@@ -31,8 +30,7 @@ public sealed class EvictionTests : IAsyncLifetime
     {
         if (_cluster is not null)
             await _cluster.DisposeAsync();
-        _disks.ForEach(disk => disk.Dispose());
-        Directory.Delete(_root);
+        _disks.Dispose();
     }
 
     [Fact]
@@ -90,9 +88,7 @@ public sealed class EvictionTests : IAsyncLifetime
 
     private async Task OverfillAsync(bool onDisk)
     {
-        if (onDisk)
-            _disks.AddRange(Enumerable.Range(0, 4).Select(node => new SmallDisk(140, Path.Combine(_root, $"node-{node}"))));
-        _cluster = await InProcessCluster.StartAsync(settings: Settings, directory: onDisk ? _root : null);
+        _cluster = await InProcessCluster.StartAsync(settings: Settings, directory: onDisk ? _disks.Mount(4, 140) : null);
         await using var client = await FirecloudClient.ConnectAsync(
             [_cluster.GetEndpoint(1)],
             new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMinutes(1) }

@@ -20,26 +20,11 @@ public class FullDiskTests
     [ConditionalFact(Needs.Mount)]
     public async Task Cluster_refuses_puts_but_serves_gets_and_deletes_while_all_disks_are_full()
     {
-        var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
-        var disks = Enumerable.Range(0, 4).Select(i => new SmallDisk(48, Path.Combine(root, $"node-{i}"))).ToArray();
-        try
-        {
-            await FillAndFreeAsync(disks, root);
-        }
-        finally
-        {
-            foreach (var disk in disks)
-                disk.Dispose();
-            Directory.Delete(root);
-        }
-    }
-
-    private static async Task FillAndFreeAsync(SmallDisk[] disks, string root)
-    {
-        await using var cluster = await InProcessCluster.StartAsync(directory: root, settings: SmallDiskSettings);
+        using var disks = new SmallDisks();
+        await using var cluster = await InProcessCluster.StartAsync(directory: disks.Mount(4, 48), settings: SmallDiskSettings);
         for (var i = 0; i < 100; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, $"key-{i}", "value")).Kind);
-        foreach (var disk in disks)
+        foreach (var disk in disks.All)
             disk.FillAllBut(256 << 10);
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => s.Store!.Full && s.Members.All(m => m.Full));
@@ -61,7 +46,7 @@ public class FullDiskTests
             if (i % 2 == 0)
                 Assert.Equal(ResultKind.Done, (await cluster.RunAsync(i % 4, $"key-{i}", Operation.Delete())).Kind);
         }
-        foreach (var disk in disks)
+        foreach (var disk in disks.All)
             disk.FillAllBut(-1);
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => !s.Store!.Full && s.Members.All(m => !m.Full));

@@ -19,8 +19,7 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         firecloud.advanced.storage.reserve = 12 MiB
         """;
 
-    private readonly string _root = Directory.CreateTempSubdirectory("firecloud-").FullName;
-    private readonly List<SmallDisk> _disks = [];
+    private readonly SmallDisks _disks = new();
     private InProcessCluster _cluster = null!;
 
     public Task InitializeAsync() => Task.CompletedTask;
@@ -29,8 +28,7 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
     {
         if (_cluster is not null)
             await _cluster.DisposeAsync();
-        _disks.ForEach(disk => disk.Dispose());
-        Directory.Delete(_root);
+        _disks.Dispose();
     }
 
     [Fact, Trait("Category", "Extended")]
@@ -93,12 +91,12 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
     public async Task Node_serves_reads_when_another_program_has_taken_its_reserve()
     {
         await StartFullAsync(onDisk: true, [1]);
-        _disks[0].FillAllBut(0);
+        _disks.All[0].FillAllBut(0);
         await _cluster.UntilAsync(0, status => status.Store!.Exhausted);
         await using (var redis = await _cluster.ConnectAsync())
             Assert.DoesNotMatch("^-", await redis.ExecuteAsync("MGET", "key-0", "key-1"));
 
-        _disks[0].FillAllBut(1800 << 10);
+        _disks.All[0].FillAllBut(1800 << 10);
         await RestartAsync();
 
         await AssertReadsAndDeletesAsync(firstKey: 0);
@@ -142,9 +140,7 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
 
     private async Task StartFullAsync(bool onDisk, int[] votes, int keys = ReserveWorkload.KeyCount)
     {
-        if (onDisk)
-            _disks.AddRange(votes.Select((_, node) => new SmallDisk(48, Path.Combine(_root, $"node-{node}"))));
-        _cluster = await InProcessCluster.StartAsync(votes, Settings, directory: onDisk ? _root : null);
+        _cluster = await InProcessCluster.StartAsync(votes, Settings, directory: onDisk ? _disks.Mount(votes.Length, 48) : null);
         foreach (var node in _cluster.RunningNodes)
             await _cluster.StartRespServerAsync(node);
         await using var redis = await _cluster.ConnectAsync();
@@ -156,7 +152,7 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
             Assert.Equal(ResultKind.Done, (await _cluster.PutAsync(0, $"key-{i}", ReserveWorkload.CreateText(random))).Kind);
         if (!onDisk)
             await _cluster.PutAsync(0, "filler", new string('v', 1 << 20));
-        _disks.ForEach(disk => disk.FillAllBut(1500 << 10));
+        _disks.All.ForEach(disk => disk.FillAllBut(1500 << 10));
         foreach (var node in _cluster.RunningNodes)
             await _cluster.UntilAsync(node, status => status.Members.All(member => member.Full));
     }
