@@ -51,6 +51,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             var reason = e.InnerException is null ? "" : $" ({e.GetBaseException().Message})";
             throw CreateError($"The connection failed{reason}. Check the address, the user, the password and the TLS options.");
         }
+        // The library ignores a failed login if the default user needs no password, and would run the commands as that user.
+        if (options is { User: [_, ..] user, Password: [_, ..] password })
+            await SendAsync(0, "AUTH", user, password);
         await CheckServerAsync();
         // A Firecloud server lists its databases only if the section is named.
         foreach (var (name, value) in await ReadInfoAsync("keyspace"))

@@ -227,6 +227,21 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
     }
 
     [ConditionalFact(Needs.Redis)]
+    public async Task RedisSession_rejects_a_wrong_password_although_the_default_user_needs_none()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await redis.ExecuteAsync("ACL", "SETUSER", "app", "on", ">right", "~*", "+@all");
+        using var right = new RedisSession(ConfigurationOptions.Parse($"127.0.0.1:{server.Port},user=app,password=right"));
+        using var wrong = new RedisSession(ConfigurationOptions.Parse($"127.0.0.1:{server.Port},user=app,password=other"));
+
+        await right.ConnectAsync();
+        var error = await Assert.ThrowsAsync<FirecloudRefusedException>(wrong.ConnectAsync);
+
+        Assert.Contains("WRONGPASS", error.Message, StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Redis)]
     public async Task RedisKeys_reads_a_large_list_in_pages_although_it_starts_with_small_elements()
     {
         await using var server = await RealRedis.StartAsync("--list-max-ziplist-size", "1");
