@@ -109,7 +109,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         Assert.Contains(new string('v', 1 << 20), await listing, StringComparison.Ordinal);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Transaction_writes_nothing_when_its_client_disconnects_before_the_commit()
     {
         using var ann = CreateClient("ann");
@@ -121,8 +121,10 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             await Polling.UntilAsync(() => Server.Connections.WriteCount == 1);
             await abort.CancelAsync();
             await Assert.ThrowsAnyAsync<OperationCanceledException>(() => post);
+            // The server must notice the disconnect before the quorum returns.
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         });
-        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0 && Server.Memory.Used == 0);
+        await Polling.UntilAsync(() => Server.Memory.Used == 0);
         Assert.Equal(HttpStatusCode.NotFound, (await ann.GetAsync("t1")).StatusCode);
     }
 
