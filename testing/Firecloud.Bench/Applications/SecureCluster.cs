@@ -8,7 +8,7 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Bench.Applications;
 
 /// <summary>Four nodes on disk with passwords, secrets and TLS, as in a deployment.</summary>
-internal sealed class SecureCluster : IServerGroup
+internal sealed class SecureCluster : IRespServers
 {
     private const int Nodes = 4;
     private const string MasterCpu = "CPU of the master, µs";
@@ -46,12 +46,7 @@ internal sealed class SecureCluster : IServerGroup
                 OnDisk = true,
                 RespPorts = respPorts,
                 ClientSecret = TestSecrets.Members,
-                Settings = $$"""
-                firecloud.security.secrets = ["{{TestSecrets.Members}}"]
-                firecloud.security.client-secrets = [{ name = {{User.Application.Name}}, secret = "{{TestSecrets.Clients}}" }]
-                {{User.FormatSetting([User.Application])}}
-                {{pki.GetSettings(pki.IssueServer())}}
-                """,
+                Settings = $"{FirecloudNodes.FormatSecuritySettings()}\n{pki.GetSettings(pki.IssueServer())}",
             }
         );
         _http = pki.CreateHttpClient();
@@ -67,6 +62,11 @@ internal sealed class SecureCluster : IServerGroup
     public IReadOnlyList<ServerProcess> Servers => [.. Enumerable.Range(0, Nodes).Select(_cluster.Node)];
 
     public SecureEndpoint Master { get; }
+
+    public int[] Ports => [Master.Port];
+
+    public string[] RedisBenchmarkOptions =>
+        ["--tls", "--cacert", Master.Pki.RootFile, .. User.Application.RedisBenchmarkOptions];
 
     public PersistentActors Actors { get; }
 

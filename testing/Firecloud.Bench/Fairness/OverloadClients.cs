@@ -6,7 +6,6 @@ using Firecloud.Bench.Stores;
 using Firecloud.Bench.Stores.Resp;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Fairness;
@@ -88,10 +87,7 @@ internal sealed class RespPuts(SharedCluster cluster) : IBenchmarkStore
         try
         {
             socket = RespConnection.Connect(cluster.RespPorts[node]);
-            socket.ReceiveTimeout = 10_000;
-            socket.Send(RespClient.EncodeCommand(User.Victim.AuthCommand));
-            Span<byte> reply = stackalloc byte[256];
-            if (reply[..socket.Receive(reply)].SequenceEqual("+OK\r\n"u8))
+            if (RespConnection.TryLogIn(socket, User.Victim))
                 return new RespConnection(_loop, socket, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data);
         }
         catch (SocketException)

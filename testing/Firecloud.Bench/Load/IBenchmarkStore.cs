@@ -17,12 +17,19 @@ internal interface IBenchmarkStore : IServerGroup
     Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
 }
 
-/// <summary>A store under test that supports the Redis protocol.</summary>
-internal interface IRespStore : IBenchmarkStore
+/// <summary>Running servers that support the Redis protocol.</summary>
+internal interface IRespServers : IServerGroup
 {
     /// <summary>Gets the ports over which client connections are distributed.</summary>
     int[] Ports { get; }
 
+    /// <summary>Gets the options with which redis-benchmark connects and logs in.</summary>
+    string[] RedisBenchmarkOptions => [];
+}
+
+/// <summary>A store under test that supports the Redis protocol.</summary>
+internal interface IRespStore : IBenchmarkStore, IRespServers
+{
     /// <summary>Returns the address for the connection with the given number.</summary>
     (string Host, int Port) GetEndpoint(int connection) => ("127.0.0.1", Ports[connection % Ports.Length]);
 }

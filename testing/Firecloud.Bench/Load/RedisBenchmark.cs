@@ -10,16 +10,23 @@ internal sealed class RedisBenchmark(string command, int clients)
 {
     private double _perSecond;
 
+    /// <summary>Gets the number of commands in all runs so far.</summary>
+    public long Requests { get; private set; }
+
     /// <summary>
     /// Runs for approximately the given duration. The first call runs a calibration to convert the duration into a command count.
     /// </summary>
     /// <returns>The throughput, in commands per second.</returns>
     /// <exception cref="SetupException">A command returned an error.</exception>
-    public async Task<double> RunAsync(int port, TimeSpan time)
+    public async Task<double> RunAsync(int port, string[] connectionOptions, TimeSpan time)
     {
         if (_perSecond == 0)
-            _perSecond = await RunProcessAsync(port, 100 * clients);
-        return _perSecond = await RunProcessAsync(port, (int)Math.Max(clients, _perSecond * time.TotalSeconds));
+            _perSecond = await RunProcessAsync(port, connectionOptions, 100 * clients);
+        return _perSecond = await RunProcessAsync(
+            port,
+            connectionOptions,
+            (int)Math.Max(clients, _perSecond * time.TotalSeconds)
+        );
     }
 
     /// <summary>Parses the commands per second from --csv output such as "SET","5722.46","10.546".</summary>
@@ -34,13 +41,14 @@ internal sealed class RedisBenchmark(string command, int clients)
         return double.Parse(result.Split(',')[1].Trim('"'), CultureInfo.InvariantCulture);
     }
 
-    private async Task<double> RunProcessAsync(int port, int requests)
+    private async Task<double> RunProcessAsync(int port, string[] connectionOptions, int requests)
     {
+        Requests += requests;
         var options = string.Create(
             CultureInfo.InvariantCulture,
             $"-p {port} -t {command} -c {clients} -n {requests} -r {Workload.DefaultKeys} -d {Workload.DefaultBytes} --csv"
         );
-        var finished = await Command.RunAsync(Command.Program("redis-benchmark", options.Split(' ')));
+        var finished = await Command.RunAsync(Command.Program("redis-benchmark", [.. options.Split(' '), .. connectionOptions]));
         return ParseThroughput(finished.Output + finished.Errors);
     }
 }

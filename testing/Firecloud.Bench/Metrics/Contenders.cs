@@ -11,6 +11,11 @@ internal static class Contenders
         FirecloudNodes.StartAsync(directory, onDisk: true)
     );
 
+    /// <summary>The nodes of <see cref="Disk"/> with secrets and passwords.</summary>
+    public static readonly FirecloudContenders Secured = new("Firecloud", directory =>
+        FirecloudNodes.StartAsync(directory, onDisk: true, secured: true)
+    );
+
     public static readonly FirecloudContenders Memory = new("Firecloud in memory", directory =>
         FirecloudNodes.StartAsync(directory, onDisk: false)
     );
@@ -50,7 +55,12 @@ internal sealed class FirecloudContenders
     public FirecloudContenders(string title, Func<string, Task<FirecloudNodes>> startInDirectoryAsync)
     {
         Nodes = new Contender(title, async stores => await startInDirectoryAsync(stores.CreateDirectory()));
-        Library = Nodes.WithClient<FirecloudNodes>(".NET client", n => new FirecloudLibrary(n.HostDll, n.Addresses, n.Servers));
+        Library = Nodes.WithClient<FirecloudNodes>(".NET client", n => new FirecloudLibrary(
+            n.HostDll,
+            n.Addresses,
+            n.Servers,
+            n.ClientSecret
+        ));
         Owner = Nodes.WithClient<FirecloudNodes>("RESP, owner node", n => new FirecloudResp(n, n.RespPorts[..1]));
         NonOwner = Nodes.WithClient<FirecloudNodes>("RESP, non-owner node", n => new FirecloudResp(n, n.RespPorts[1..2]));
         AllNodes = Nodes.WithClient<FirecloudNodes>("RESP, all nodes", n => new FirecloudResp(n, n.RespPorts));

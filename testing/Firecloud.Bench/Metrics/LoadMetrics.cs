@@ -32,13 +32,21 @@ internal static class LoadMetrics
             };
     }
 
-    /// <summary>Creates a metric for the commands per second, measured with redis-benchmark.</summary>
+    /// <summary>Creates a metric for the rate and the CPU time of a command, measured with redis-benchmark.</summary>
     public static Metric RunRedisBenchmark(Contender contender, string command, int clients)
     {
         var benchmark = new RedisBenchmark(command, clients);
-        var metric = Metric.Create<IRespStore>($"{command}, redis-benchmark -c {clients}", contender, async (store, time) =>
-            new Sample { [Sample.PerSecond] = await benchmark.RunAsync(store.Ports[0], time) }
-        );
+        var metric = Metric.Create<IRespServers>($"{command}, redis-benchmark -c {clients}", contender, async (store, time) =>
+        {
+            var (requestsBefore, cpuSecondsBefore) = (benchmark.Requests, store.Servers.Sum(server => server.CpuSeconds));
+            var rate = await benchmark.RunAsync(store.Ports[0], store.RedisBenchmarkOptions, time);
+            var cpuSeconds = store.Servers.Sum(server => server.CpuSeconds) - cpuSecondsBefore;
+            return new Sample
+            {
+                [Sample.PerSecond] = rate,
+                [ServerCpu] = 1e6 * cpuSeconds / (benchmark.Requests - requestsBefore),
+            };
+        });
         return metric with { UnsupportedReason = ExternalProgram.RedisTools.UnsupportedReason };
     }
 

@@ -26,20 +26,23 @@ using Calls = (
 /// The library is loaded from the build that the nodes run. A comparison of two commits therefore includes their clients, and
 /// works across a change of the wire format. It requires that the public methods used here have the same signatures.
 /// </remarks>
-internal sealed class FirecloudLibrary(string hostDll, string[] seeds, IReadOnlyList<ServerProcess> servers)
-    : IRangeStore,
-        ITransferStore
+internal sealed class FirecloudLibrary(
+    string hostDll,
+    string[] seeds,
+    IReadOnlyList<ServerProcess> servers,
+    string? secret = null
+) : IRangeStore, ITransferStore
 {
     private const int MaxClients = 4;
 
     private readonly List<Calls> _clients = [];
-    private readonly Func<string[], Task<Calls>> _connectAsync = new BuildContext(
+    private readonly Func<string[], string?, Task<Calls>> _connectAsync = new BuildContext(
         Path.GetDirectoryName(Path.GetFullPath(hostDll))!
     )
         .LoadFromAssemblyPath(typeof(ClientAdapter).Assembly.Location)
         .GetType(typeof(ClientAdapter).FullName!, throwOnError: true)!
         .GetMethod(nameof(ClientAdapter.ConnectAsync))!
-        .CreateDelegate<Func<string[], Task<Calls>>>();
+        .CreateDelegate<Func<string[], string?, Task<Calls>>>();
 
     public IReadOnlyList<ServerProcess> Servers => servers;
 
@@ -60,7 +63,7 @@ internal sealed class FirecloudLibrary(string hostDll, string[] seeds, IReadOnly
     private async Task<IEnumerable<Calls>> GetClientsAsync(int callers)
     {
         while (_clients.Count < Math.Min(callers, MaxClients))
-            _clients.Add(await _connectAsync(seeds));
+            _clients.Add(await _connectAsync(seeds, secret));
         return Enumerable.Range(0, callers).Select(i => _clients[i % _clients.Count]);
     }
 
@@ -80,10 +83,15 @@ internal sealed class FirecloudLibrary(string hostDll, string[] seeds, IReadOnly
     {
         private readonly FirecloudClient _transfers = client.WithTimeout(ITransferClient.Timeout);
 
-        public static async Task<Calls> ConnectAsync(string[] seeds)
+        public static async Task<Calls> ConnectAsync(string[] seeds, string? secret)
         {
             var timeout = TimeSpan.FromSeconds(30);
-            var options = new FirecloudClientOptions { ConnectTimeout = timeout, OperationTimeout = timeout };
+            var options = new FirecloudClientOptions
+            {
+                ConnectTimeout = timeout,
+                OperationTimeout = timeout,
+                Secret = secret,
+            };
             return new ClientAdapter(await FirecloudClient.ConnectAsync(seeds, options)).ToCalls();
         }
 

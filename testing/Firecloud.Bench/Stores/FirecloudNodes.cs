@@ -2,6 +2,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores.Resp;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Stores;
@@ -25,9 +26,10 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     private readonly ProcessCluster _cluster;
     private readonly MonitoringClients? _monitoring;
 
-    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, string settings)
+    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, bool secured, string settings)
     {
         HostDll = host;
+        (User, ClientSecret) = secured ? (User.Application, TestSecrets.Clients) : (null, null);
         _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
@@ -36,7 +38,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
                 RootDirectory = directory,
                 OnDisk = onDisk,
                 RespPorts = RespPorts,
-                Settings = settings,
+                Settings = secured ? $"{FormatSecuritySettings()}\n{settings}" : settings,
             }
         );
     }
@@ -52,27 +54,43 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     /// <summary>Gets the Redis protocol port of each node.</summary>
     public int[] RespPorts { get; } = FreePorts.Tcp(Nodes);
 
+    /// <summary>Gets the user of Redis clients, or null if they need no login.</summary>
+    public User? User { get; }
+
+    /// <summary>Gets the secret of .NET clients, or null if they need none.</summary>
+    public string? ClientSecret { get; }
+
+    /// <summary>Returns the HOCON that sets the secrets of members and clients, and requires a password.</summary>
+    public static string FormatSecuritySettings() =>
+        $$"""
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = [{ name = {{User.Application.Name}}, secret = "{{TestSecrets.Clients}}" }]
+            {{User.FormatSetting([User.Application])}}
+            """;
+
     /// <summary>Starts the nodes and waits until every node is serving.</summary>
     /// <param name="directory">The directory for the configuration files and data of the nodes.</param>
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
     /// <param name="baseline">True to run the baseline build.</param>
     /// <param name="monitored">True to enable all monitoring features.</param>
+    /// <param name="secured">True to require secrets and passwords.</param>
     /// <param name="settings">Additional HOCON settings.</param>
     public static async Task<FirecloudNodes> StartAsync(
         string directory,
         bool onDisk,
         bool baseline = false,
         bool monitored = false,
+        bool secured = false,
         string settings = ""
     )
     {
         var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
-        var servers = new FirecloudNodes(host, directory, onDisk, monitored, settings);
+        var servers = new FirecloudNodes(host, directory, onDisk, monitored, secured, settings);
         try
         {
             for (var i = 0; i < Nodes; i++)
                 servers._servers.Add(servers._cluster.Start(i, environment: servers._monitoring?.GetEnvironment(i)));
-            await WaitUntilServingAsync("Firecloud", servers._servers, servers.RespPorts);
+            await WaitUntilServingAsync("Firecloud", servers._servers, servers.RespPorts, servers.User);
             if (servers._monitoring is not null)
                 await servers._monitoring.StartAsync();
             return servers;
@@ -97,13 +115,23 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     }
 
     /// <summary>Waits until a SET has succeeded on each RESP port.</summary>
-    public static async Task WaitUntilServingAsync(string name, IReadOnlyList<ServerProcess> servers, int[] respPorts)
+    public static async Task WaitUntilServingAsync(
+        string name,
+        IReadOnlyList<ServerProcess> servers,
+        int[] respPorts,
+        User? user = null
+    )
     {
         foreach (var port in respPorts)
         {
             await Readiness.WaitAsync(name, servers, async () =>
-                (await RespClient.ExecuteOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
-            );
+            {
+                using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(10));
+                await using var client = await RespClient.ConnectAsync("127.0.0.1", port, null, timeout.Token);
+                string[] set = ["SET", "ready", "yes"];
+                var replies = await client.PipelineAsync(user is null ? [set] : [user.AuthCommand, set], timeout.Token);
+                return replies[^1].Text == "OK";
+            });
         }
     }
 
@@ -124,11 +152,14 @@ internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespSt
 
     public int[] Ports => ports;
 
-    /// <summary>Gets the UDP address (host:port) of each node.</summary>
-    public string[] Addresses => nodes.Addresses;
+    public string[] RedisBenchmarkOptions => nodes.User?.RedisBenchmarkOptions ?? [];
+
+    public FirecloudNodes Nodes => nodes;
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
+        Task.FromResult(
+            _loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data, user: nodes.User)
+        );
 
     public ValueTask DisposeAsync()
     {

@@ -20,6 +20,8 @@ internal sealed record User(string Name, string Rights)
 
     public string[] AuthCommand => ["AUTH", Name, Password];
 
+    public string[] RedisBenchmarkOptions => ["--user", Name, "-a", Password];
+
     /// <summary>Gets the value of the HTTP Authorization header.</summary>
     public string Authorization => "Basic " + Convert.ToBase64String(Encoding.UTF8.GetBytes($"{Name}:{Password}"));
 

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Bench.Applications;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
@@ -33,19 +34,27 @@ internal static class ResultsBench
     private const string WallTime = "wall time, ms";
     private const string BytesPerKey = "memory per key on all servers, bytes";
 
+    private static readonly Contender Tls = new("Firecloud, RESP, TLS", async stores =>
+        await SecureCluster.StartAsync(stores.CreateDirectory())
+    );
+
+    // The puts come first in the report, so that the keys exist when the gets run.
+    private static readonly Metric TlsPuts = RunRedisBenchmark(Tls, "SET", Puts.Clients);
+    private static readonly Metric TlsGets = RunRedisBenchmark(Tls, "GET", Gets.Clients);
+
     /// <summary>Formats the throughput table of the README.</summary>
     public static string FormatSummary(Report report)
     {
         var table = new Table("Store", "Puts per second", "Gets per second", "CPU per put, µs", "CPU per get, µs");
-        foreach (var store in (Contender[])[Disk.Library, Disk.Owner, Disk.NonOwner, Etcd, RedisSynced])
+        foreach (var store in (Contender[])[Secured.Library, Secured.Owner, Secured.NonOwner, Tls, Etcd, RedisSynced])
         {
-            var (puts, gets) = (Run(store, Puts), Run(store, Gets));
+            var (puts, gets) = store == Tls ? (TlsPuts, TlsGets) : (Run(store, Puts), Run(store, Gets));
             Series[] columns = [puts[Sample.PerSecond], gets[Sample.PerSecond], puts[ServerCpu], gets[ServerCpu]];
             table.Add([store.Title, .. columns.Select(report.FormatMedian)]);
         }
         return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
             + "The CPU time covers all servers.\n"
-            + $"RESP is the Redis protocol, and the owner node is the master.\n{report.Conditions}\n";
+            + $"RESP is the Redis protocol, and the owner node is the master. Only Firecloud uses secrets and passwords.\n{report.Conditions}\n";
     }
 
     private static void Publish(Report report)
@@ -57,25 +66,27 @@ internal static class ResultsBench
 
     private static Row[] CreateThroughputRows()
     {
-        var ownerGets = RunRedisBenchmark(Disk.Owner, "GET", Gets.Clients);
-        var nonOwnerGets = RunRedisBenchmark(Disk.NonOwner, "GET", Gets.Clients);
+        var ownerGets = RunRedisBenchmark(Secured.Owner, "GET", Gets.Clients);
+        var nonOwnerGets = RunRedisBenchmark(Secured.NonOwner, "GET", Gets.Clients);
         var garnetGets = RunRedisBenchmark(Garnet, "GET", Gets.Clients);
         return
         [
-            Compare("put", Puts, Disk.Library, Etcd),
-            Compare("put", Puts with { Clients = 256 }, Disk.Library, Etcd),
-            Compare("put", Puts, Disk.Owner, Etcd),
-            Compare("put", Puts, Disk.NonOwner, Etcd),
-            Compare("put", Puts, Disk.Owner, RedisSynced),
-            Row.Ratio("put", RunRedisBenchmark(Disk.Owner, "SET", 1), Run(Etcd, Puts with { Clients = 1 }), min: 1.3),
-            Compare("get", Gets, Disk.Library, Etcd, min: 13),
+            Compare("put", Puts, Secured.Library, Etcd),
+            Compare("put", Puts with { Clients = 256 }, Secured.Library, Etcd),
+            Compare("put", Puts, Secured.Owner, Etcd),
+            Compare("put", Puts, Secured.NonOwner, Etcd),
+            Compare("put", Puts, Secured.Owner, RedisSynced),
+            Row.Ratio("put", RunRedisBenchmark(Secured.Owner, "SET", 1), Run(Etcd, Puts with { Clients = 1 }), min: 1.3),
+            Compare("get", Gets, Secured.Library, Etcd, min: 13),
             Row.Ratio("get", ownerGets, Run(Etcd, Gets), min: 5),
             Row.Ratio("get", nonOwnerGets, Run(Etcd, Gets), min: 5),
             Row.Ratio("get", ownerGets, garnetGets, min: 0.75),
             Row.Ratio("get", nonOwnerGets, garnetGets),
-            Compare("get", Gets, Disk.Owner, RedisSynced),
-            Compare("get", Gets, Disk.NonOwner, RedisSynced),
-            Row.Ratio("mix", Run(Disk.Owner, Gets with { ReadFraction = 0.5 }), Run(Disk.Owner, Gets), GetP99, max: 3),
+            Compare("get", Gets, Secured.Owner, RedisSynced),
+            Compare("get", Gets, Secured.NonOwner, RedisSynced),
+            Row.Ratio("tls", TlsPuts, RunRedisBenchmark(Secured.Owner, "SET", Puts.Clients)),
+            Row.Ratio("tls", TlsGets, ownerGets),
+            Row.Ratio("mix", Run(Secured.Owner, Gets with { ReadFraction = 0.5 }), Run(Secured.Owner, Gets), GetP99, max: 3),
             Compare("pipelined", Puts with { Depth = 32 }, Memory.AllNodes, RedisAsync),
             Compare("pipelined", Gets with { Depth = 32 }, Memory.AllNodes, RedisAsync),
         ];
@@ -86,9 +97,9 @@ internal static class ResultsBench
 
     private static Row[] CreateMultiKeyRows(int keys) =>
         [
-            .. TransferLoad.Compare(Disk.Library, Etcd, accounts: 10_000),
-            .. TransferLoad.Compare(Disk.Library, Etcd, accounts: 10, minRatio: 1),
-            .. RangeMetrics.CompareWithEtcd(RangeMetrics.Create(Disk.Library, keys), RangeMetrics.Create(Etcd, keys), keys),
+            .. TransferLoad.Compare(Secured.Library, Etcd, accounts: 10_000),
+            .. TransferLoad.Compare(Secured.Library, Etcd, accounts: 10, minRatio: 1),
+            .. RangeMetrics.CompareWithEtcd(RangeMetrics.Create(Secured.Library, keys), RangeMetrics.Create(Etcd, keys), keys),
         ];
 
     private static Row[] CreateResourceRows(int keys)
@@ -104,15 +115,16 @@ internal static class ResultsBench
             new("start", ColdStart(Launched)[LaunchTime]) { Max = 5 },
             Row.Ratio("start", ColdStart(Launched), ColdStart(coldEtcd), FirstPuts),
             new("memory", MemoryGrowth(Memory.AllNodes, 5 * keys)[BytesPerKey]) { Max = 900 },
-            Row.Ratio("large", LargePuts(Disk.Owner), LargePuts(Etcd)),
+            Row.Ratio("large", LargePuts(Secured.Owner), LargePuts(Etcd)),
         ];
     }
 
     private static Metric CommandTime(params string[] arguments) =>
-        Metric.Create<FirecloudResp>($"`firecloud {arguments[0]}`", Disk.Owner, async (store, _) =>
+        Metric.Create<FirecloudResp>($"`firecloud {arguments[0]}`", Secured.Owner, async (store, _) =>
         {
             var command = Command.Host(arguments);
-            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', store.Addresses);
+            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', store.Nodes.Addresses);
+            command.Environment["FIRECLOUD_SECRET"] = store.Nodes.ClientSecret;
             var clock = Stopwatch.StartNew();
             var result = await Command.RunAsync(command);
             if (result.ExitCode != 0)

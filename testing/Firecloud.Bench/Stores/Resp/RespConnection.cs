@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Stores.Resp;
 
@@ -48,6 +49,15 @@ internal sealed class RespConnection : IConnection
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         socket.Connect(new IPEndPoint(host ?? IPAddress.Loopback, port));
         return socket;
+    }
+
+    /// <summary>Logs in on a blocking socket, and returns true if the server has accepted the user.</summary>
+    public static bool TryLogIn(Socket socket, User user)
+    {
+        socket.ReceiveTimeout = 10_000;
+        socket.Send(RespClient.EncodeCommand(user.AuthCommand));
+        Span<byte> reply = stackalloc byte[256];
+        return reply[..socket.Receive(reply)].SequenceEqual("+OK\r\n"u8);
     }
 
     public void Send(Call call)

@@ -44,13 +44,21 @@ internal sealed class RespLoop : IDisposable
         int[] ports,
         RespDialect dialect,
         Dataset data,
-        IPAddress? host = null
-    ) =>
-        [
-            .. Enumerable
-                .Range(0, connections)
-                .Select(i => new RespConnection(this, RespConnection.Connect(ports[i % ports.Length], host), dialect, data)),
-        ];
+        IPAddress? host = null,
+        User? user = null
+    )
+    {
+        return [.. Enumerable.Range(0, connections).Select(i => Open(ports[i % ports.Length]))];
+
+        RespConnection Open(int port)
+        {
+            var socket = RespConnection.Connect(port, host);
+            if (user is null || RespConnection.TryLogIn(socket, user))
+                return new RespConnection(this, socket, dialect, data);
+            socket.Dispose();
+            throw new IOException($"Port {port} has refused the login of {user.Name}.");
+        }
+    }
 
     /// <summary>Gets a value indicating whether the current thread is the event loop thread.</summary>
     public bool IsCurrent => Environment.CurrentManagedThreadId == _thread.ManagedThreadId;
