@@ -16,8 +16,8 @@ internal sealed class RocksDirectory : IDisposable
     private readonly string _directory;
     private readonly SyncMarker _syncMarker;
     private readonly RocksDb _db;
-    private readonly WriteOptions _syncWriteOptions = new WriteOptions().SetSync(true);
-    private readonly ReadOptions _uncachedReadOptions = new ReadOptions().SetFillCache(false).SetVerifyChecksums(true);
+    private readonly WriteOptions _syncWriteOptions;
+    private readonly ReadOptions _uncachedReadOptions;
     private readonly RocksBatch _batch;
     private readonly bool _isReadOnly;
     private readonly long _writeBufferBytes;
@@ -30,11 +30,11 @@ internal sealed class RocksDirectory : IDisposable
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
     private long _settledCapacityBytes;
 
-    // The field initializers above are the first use of the native library.
-    static RocksDirectory() => RocksLibrary.PreloadInIsolation();
-
     public RocksDirectory(RocksStoreOptions options, bool isReadOnly = false)
     {
+        RocksLibrary.Load();
+        _syncWriteOptions = new WriteOptions().SetSync(true);
+        _uncachedReadOptions = new ReadOptions().SetFillCache(false).SetVerifyChecksums(true);
         _isReadOnly = isReadOnly;
         _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
         Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);

@@ -11,11 +11,28 @@ internal static class RocksLibrary
 
     private static bool _isPreloaded;
 
-    /// <summary>
-    /// Runs <see cref="Preload"/> on a thread that has its own working directory, so that the other threads of an application are
-    /// not affected. This method has no effect unless the system is Linux and permits the unshare call.
-    /// </summary>
-    public static void PreloadInIsolation()
+    /// <summary>Loads the library, unless it is already loaded.</summary>
+    /// <exception cref="StoreRefusedException">The library is missing or cannot run on this system.</exception>
+    public static void Load()
+    {
+        PreloadInIsolation();
+        try
+        {
+            InitializeBindings();
+        }
+        catch (TypeInitializationException e)
+        {
+            throw new StoreRefusedException(
+                $"The native library of RocksDB cannot be loaded on this system ({RuntimeInformation.RuntimeIdentifier}). "
+                    + "Install a build for this platform (see docs/reference/artifacts.md), or set firecloud.storage.kind = memory.",
+                e
+            );
+        }
+    }
+
+    // Runs Preload on a thread that has its own working directory, so that the other threads of an application are not affected.
+    // This method has no effect unless the system is Linux and permits the unshare call.
+    private static void PreloadInIsolation()
     {
         if (_isPreloaded || !OperatingSystem.IsLinux())
             return;
@@ -55,7 +72,7 @@ internal static class RocksLibrary
         Directory.SetCurrentDirectory(AppContext.BaseDirectory);
         try
         {
-            RuntimeHelpers.RunClassConstructor(typeof(Native).TypeHandle);
+            InitializeBindings();
         }
         catch (TypeInitializationException)
         {
@@ -65,6 +82,15 @@ internal static class RocksLibrary
         {
             Directory.SetCurrentDirectory(workingDirectory);
         }
+    }
+
+    private static void InitializeBindings()
+    {
+        // The bindings cannot load the library from a path with characters outside the ANSI code page. They also try its name
+        // without a path, which succeeds if the library is already loaded.
+        if (OperatingSystem.IsWindows())
+            _ = NativeLibrary.TryLoad("rocksdb", typeof(Native).Assembly, DllImportSearchPath.AssemblyDirectory, out _);
+        RuntimeHelpers.RunClassConstructor(typeof(Native).TypeHandle);
     }
 
     [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]

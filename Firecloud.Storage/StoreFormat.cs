@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 using RocksDbSharp;
 
@@ -32,7 +33,7 @@ internal static class StoreFormat
             var key = RocksLayout.KeyOf(RocksTable.Header);
             if (db.Get(key) is { } value)
                 Check(directory, RocksLayout.ReadHeader(RocksLayout.VerifyChecksum(key, value)).Format);
-            if (RocksDb.ListColumnFamilies(tuning, directory).FirstOrDefault(name => name != "default") is { } family)
+            if (ListColumnFamilies(tuning, directory).Find(name => name != "default") is { } family)
                 throw RocksErrors.NewerDatabase($"The store in {directory}", $"unknown column family '{family}'");
         }
         catch (RocksDbException e) when (RocksErrors.IsNewerFormat(e.Message))
@@ -78,5 +79,18 @@ internal static class StoreFormat
             $"The data directory {directory} has storage format {format}, but this program supports only format "
                 + $"{RocksLayout.Format}. Nothing was changed. {remedy}"
         );
+    }
+
+    // RocksDb.ListColumnFamilies encodes the path in the ANSI code page on Windows, but RocksDB requires UTF-8.
+    private static List<string> ListColumnFamilies(DbOptions options, string directory)
+    {
+        using var path = new RocksSafePath(directory);
+        var list = Native.Instance.rocksdb_list_column_families(options.Handle, path.Handle, out var count);
+        GC.KeepAlive(options);
+        List<string> names = [];
+        for (var i = 0; i < (int)count; i++)
+            names.Add(Marshal.PtrToStringUTF8(Marshal.ReadIntPtr(list, i * IntPtr.Size))!);
+        Native.Instance.rocksdb_list_column_families_destroy(list, count);
+        return names;
     }
 }
