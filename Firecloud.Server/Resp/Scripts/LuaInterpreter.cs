@@ -107,6 +107,7 @@ internal sealed class LuaInterpreter : IDisposable
 
     public LuaInterpreter(ScriptSettings settings)
     {
+        LuaLibrary.ThrowIfUnavailable();
         _allocate = Allocate;
         _hook = OnHook;
         _settings = settings;
