@@ -2,6 +2,7 @@
 // codes.
 using System.CommandLine;
 using System.CommandLine.Invocation;
+using Akka.Configuration;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
 using Firecloud.Host.Commands.Cluster;
@@ -55,6 +56,11 @@ catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         $"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect."
     );
     return ExitCodes.OutputFailed;
+}
+catch (ConfigurationException e)
+{
+    Printer.PrintError(e.Message);
+    return ExitCodes.BadInput;
 }
 catch (Exception e)
 {

@@ -21,6 +21,7 @@ using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 
@@ -137,6 +138,14 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         if (DependencyCheck.FindError(typeof(UdpTransport).Assembly, Assembly.Load) is { } dependencyError)
         {
             throw new RemoteTransportException(dependencyError, null);
+        }
+        if (_settings.Ring is not null && !KeyPair.IsSupported())
+        {
+            throw new RemoteTransportException(
+                "A secret is configured, but the cryptography library of this system does not support ECDH with the curve P-256, "
+                    + "which encryption needs. Update the library, or use another system.",
+                null
+            );
         }
         var endpoint = $"{_settings.BindHostname}:{_settings.Port}";
         UdpNode node;

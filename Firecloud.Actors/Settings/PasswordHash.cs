@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
+using Akka.Configuration;
 
 namespace Firecloud.Actors.Settings;
 
@@ -103,6 +104,22 @@ internal sealed class PasswordHash
         return $"{Scheme}:{cost}:{Salt}:{Convert.ToBase64String(_hash)}";
     }
 
-    private static byte[] Derive(ReadOnlySpan<byte> password, byte[] salt, int iterations) =>
-        Rfc2898DeriveBytes.Pbkdf2(password, salt, iterations, HashAlgorithmName.SHA256, HashSize);
+    /// <exception cref="ConfigurationException">This system does not support the algorithm.</exception>
+    public static void ThrowIfUnsupported() => _ = Generate();
+
+    private static byte[] Derive(ReadOnlySpan<byte> password, byte[] salt, int iterations)
+    {
+        try
+        {
+            return Rfc2898DeriveBytes.Pbkdf2(password, salt, iterations, HashAlgorithmName.SHA256, HashSize);
+        }
+        catch (Exception e) when (e is CryptographicException or PlatformNotSupportedException)
+        {
+            throw new ConfigurationException(
+                "The cryptography library of this system does not support PBKDF2 with SHA-256, which users and passwords need. "
+                    + "Update the library, or use another system.",
+                e
+            );
+        }
+    }
 }

@@ -39,6 +39,8 @@ internal sealed record UserSettings(
                 throw Invalid("the user name appears twice. Use unique names, and write two passwords as HASH|HASH.");
             users.Add(user);
         }
+        if (users.Count > 0)
+            PasswordHash.ThrowIfUnsupported();
         return users;
 
         ConfigurationException Invalid(string remedy) => reader.InvalidSetting("users", $"*** (entry {users.Count + 1})", remedy);

@@ -70,8 +70,6 @@ internal sealed class UdpNode
         SetMembers(settings.Members);
         Versions = VersionRange.Advertised(system.Settings.Config);
         Handshakes = new HandshakeDatagrams(settings, Versions, BootId, AkkaAddress.ToString(), Network);
-        if (settings.Ring is not null)
-            ThreadPool.UnsafeQueueUserWorkItem(static _ => KeyPair.WarmUp(), null);
         _buffers = new KernelBuffers(_socket, log);
         _receiver = new DatagramReceiver(this, _socket, _faults);
         _receiver.Start();

@@ -1,4 +1,4 @@
-// An ephemeral ECDH key pair for one session. The curve is P-256, which .NET provides on every platform.
+// An ephemeral ECDH key pair for one session. The curve is P-256, which Linux, macOS and Windows all provide.
 //
 // Key generation and key agreement are expensive, so a responder performs them only after it has validated the peer's address.
 using System.Security.Cryptography;
@@ -39,12 +39,20 @@ internal sealed class KeyPair : IDisposable
     }
 
     /// <summary>
-    /// Runs one key agreement so that the first handshake is not delayed by assembly loading and JIT compilation.
+    /// Runs one key agreement to check that this system supports it. The first handshake is then also not delayed by assembly
+    /// loading and JIT compilation.
     /// </summary>
-    public static void WarmUp()
+    public static bool IsSupported()
     {
-        using var pair = new KeyPair();
-        pair.DeriveSharedSecret(pair.Public);
+        try
+        {
+            using var pair = new KeyPair();
+            return pair.DeriveSharedSecret(pair.Public) is not null;
+        }
+        catch (Exception e) when (e is CryptographicException or PlatformNotSupportedException)
+        {
+            return false;
+        }
     }
 
     public void Dispose() => _key.Dispose();
