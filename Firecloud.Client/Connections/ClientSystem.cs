@@ -86,6 +86,7 @@ internal static class ClientSystem
     public static string GetConnectRemedy(Config config, string nodeSystemName) =>
         "Check that the nodes are running, that these are their UDP ports and not their Redis or HTTP ports, that UDP traffic "
         + $"is not blocked, and that their actor system is named '{nodeSystemName}' (nodeSystemName). "
+        + "By default, WSL, kubectl port-forward and ssh -L forward only TCP, so the client cannot connect through them. "
         + (
             Secrets.GetEntries(config).Count == 0
                 ? "The client has no secret, so nodes that have one ignore it. 'firecloud client-secret' prints the secret to use."
