@@ -11,6 +11,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -162,7 +163,7 @@ public sealed class EmbeddedNodeTests : IAsyncLifetime
             firecloud.members = [{string.Join(", ", _members[..count])}]
             firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, count))}]
             firecloud.node = {node}
-            firecloud.storage.data-dir = "{_directory.FullName}/{node}"
+            firecloud.storage.data-dir = {Hocon.Quote($"{_directory.FullName}/{node}")}
             """;
 
     private async Task<List<ActorSystem>> StartThreeNodesAsync(string maxDelay = "1 h")

@@ -218,11 +218,9 @@ public sealed class PushTests
         Assert.Equal(":1", await client.ExecuteAsync("EVAL", "return 1", "1", ""));
     }
 
-    [Fact]
+    [LinuxFact]
     public void EnableKeepAlive_limits_the_time_for_which_data_may_stay_unacknowledged()
     {
-        if (!OperatingSystem.IsLinux())
-            return;
         using var socket = new Socket(SocketType.Stream, ProtocolType.Tcp);
         TcpProgress.EnableKeepAlive(socket, 300_000);
         var userTimeout = new byte[sizeof(int)];

@@ -283,7 +283,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
 
     // /proc/net/tcp has one line for each end of a connection. The sixth field starts with 02 while the TCP keepalive timer is
     // running.
-    [Fact]
+    [LinuxFact]
     public async Task Server_enables_TCP_keepalive_on_client_connections()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);

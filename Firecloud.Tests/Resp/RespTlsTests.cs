@@ -10,6 +10,7 @@ using Firecloud.Tests.Security;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -72,7 +73,7 @@ public sealed class RespTlsTests : IDisposable
         using var compromised = IssueCertificate(_authority, "lost");
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
         await using var cluster = await _rejections.StartNodeAsync(
-            await CreateTlsConfigAsync($"client-crl = \"{RevocationListFile}\""),
+            await CreateTlsConfigAsync($"client-crl = {Hocon.Quote(RevocationListFile)}"),
             AnonymousWrite
         );
         await AssertAcceptedAsync(cluster, trusted);
@@ -136,7 +137,7 @@ public sealed class RespTlsTests : IDisposable
         }
     }
 
-    [Fact]
+    [UnixFact("symbolic links")]
     public async Task Listeners_close_established_connections_when_the_certificate_is_revoked()
     {
         using var trusted = IssueCertificate(_authority, "app");
@@ -145,7 +146,7 @@ public sealed class RespTlsTests : IDisposable
         // Access the revocation list through a symbolic link, as Kubernetes does for mounted files. The server must detect the
         // update although the link's own timestamp does not change.
         var link = File.CreateSymbolicLink(Path.Combine(_directory, "link.pem"), RevocationListFile).FullName;
-        var tls = await CreateTlsConfigAsync($"client-crl = \"{link}\", subject-is-user = on");
+        var tls = await CreateTlsConfigAsync($"client-crl = {Hocon.Quote(link)}, subject-is-user = on");
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"{tls}\nusers = [\"app {PasswordHash.Create("open sesame"u8.ToArray(), 1000)} read\"]",
             "firecloud.http.listen = \"127.0.0.1:0\"",
@@ -185,7 +186,7 @@ public sealed class RespTlsTests : IDisposable
     public async Task ServerTls_rejects_an_empty_or_missing_file(string name, string setting)
     {
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        var tls = await CreateTlsConfigAsync($"client-crl = \"{RevocationListFile}\"");
+        var tls = await CreateTlsConfigAsync($"client-crl = {Hocon.Quote(RevocationListFile)}");
         var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nsecurity {{\n{tls}\n}}\n}}";
         var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Security;
         foreach (var breakFile in new Action<string>[] { file => File.WriteAllText(file, ""), File.Delete })
@@ -196,7 +197,7 @@ public sealed class RespTlsTests : IDisposable
         }
     }
 
-    [Fact]
+    [UnixFact("file modes")]
     public async Task ServerTls_rejects_a_private_key_file_that_other_users_can_read()
     {
         var text =
@@ -219,9 +220,10 @@ public sealed class RespTlsTests : IDisposable
         using var server = IssueCertificate(_authority, "localhost", ServerAuthenticationOid);
         await File.WriteAllTextAsync(certificate, server.ExportCertificatePem());
         await File.WriteAllTextAsync(KeyFile, server.GetECDsaPrivateKey()!.ExportPkcs8PrivateKeyPem());
-        FileModes.Set(KeyFile, FileModes.OwnerOnlyFile);
+        if (!OperatingSystem.IsWindows())
+            FileModes.Set(KeyFile, FileModes.OwnerOnlyFile);
         await File.WriteAllTextAsync(ca, _authority.ExportCertificatePem());
-        return $"tls {{ certificate = \"{certificate}\", key = \"{KeyFile}\", client-ca = \"{ca}\"\n{extraSettings} }}";
+        return $"tls {{ certificate = {Hocon.Quote(certificate)}, key = {Hocon.Quote(KeyFile)}, client-ca = {Hocon.Quote(ca)}\n{extraSettings} }}";
     }
 
     private async Task WriteRevocationListAsync(

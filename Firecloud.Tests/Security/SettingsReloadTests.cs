@@ -177,7 +177,7 @@ public sealed class SettingsReloadTests
         }
     }
 
-    [Fact]
+    [UnixFact("symbolic links")]
     public async Task Reload_follows_a_swapped_directory_symlink_and_rejects_a_truncated_settings_file()
     {
         using var work = new WorkDirectory();

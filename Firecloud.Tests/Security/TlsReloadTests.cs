@@ -8,6 +8,7 @@ using Firecloud.Host.Doctor;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
@@ -37,7 +38,7 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
             "",
             $"""
             {_pki.GetSettings(_server, requiresClientCertificate: true)}
-            firecloud.security.tls.client-crl = "{_crlFile}"
+            firecloud.security.tls.client-crl = {Hocon.Quote(_crlFile)}
             firecloud.security.anonymous-access = write
             firecloud.http.listen = "127.0.0.1:0"
             """

@@ -47,7 +47,7 @@ public class NodeSettingsTests
     public void Parallel_compactions_are_limited_by_processor_count_and_memory(int processors, long memoryMiB, int compactions) =>
         Assert.Equal(compactions, StorageSettings.GetParallelCompactions(processors, memoryMiB << 20));
 
-    [Fact]
+    [UnixFact("symbolic links")]
     public void StorageSettings_follows_symbolic_links_to_the_data_directory()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;

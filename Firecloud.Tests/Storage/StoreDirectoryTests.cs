@@ -17,7 +17,7 @@ public sealed class StoreDirectoryTests : IDisposable
         _fixture.Dispose();
     }
 
-    [Fact]
+    [UnixFact("file modes")]
     public async Task StoreDirectory_restricts_permissions_to_the_owner_for_new_and_existing_directories()
     {
         await FillAsync();

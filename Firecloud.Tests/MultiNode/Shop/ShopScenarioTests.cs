@@ -11,6 +11,7 @@ using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Settings;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -178,7 +179,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
                   members = [{{string.Join(", ", _embeddedPorts.Select(port => $"\"127.0.0.1:{port}\""))}}]
                   votes = [1, 1, 1]
                   node = {{member}}
-                  storage { kind = disk, data-dir = "{{_directory.Path}}/node-{{member}}", block-cache = 4 MiB }
+                  storage { kind = disk, data-dir = {{Hocon.Quote($"{_directory.Path}/node-{member}")}}, block-cache = 4 MiB }
                   advanced { control.enabled = off, storage { write-buffer = 4 MiB, reserve = 12 MiB } }
                 }
                 """

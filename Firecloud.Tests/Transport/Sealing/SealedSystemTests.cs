@@ -193,7 +193,7 @@ public class SealedSystemTests
         {
             File.WriteAllText(file, $"\n{NewSecret}\n\n  {OldSecret}  \n");
             var config = ConfigurationFactory
-                .ParseString($"firecloud.security.secrets = [\"file:{file}\"]")
+                .ParseString($"firecloud.security.secrets = [{Hocon.Quote($"file:{file}")}]")
                 .WithFallback(UdpTransport.DefaultConfig());
             var ring = new UdpSettings(config).Ring!;
             Assert.Equal(SealTests.CreateKeyRing(NewSecret, OldSecret).Members.Select(k => k.Id), ring.Members.Select(k => k.Id));

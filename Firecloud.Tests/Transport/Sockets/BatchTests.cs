@@ -29,11 +29,9 @@ public sealed class BatchTests : IDisposable
     [Fact]
     public void UdpSocket_supports_batching_only_on_64_bit_Linux() => Assert.Equal(IsBatchingSupported, _sender.SupportsBatching);
 
-    [Fact]
+    [LinuxFact]
     public void UdpSocket_sends_and_receives_many_datagrams_per_system_call()
     {
-        if (!IsBatchingSupported)
-            return;
         byte[][] datagrams = [.. Enumerable.Range(0, 20).Select(i => Enumerable.Repeat((byte)i, i * 400).ToArray())];
         var batch = new SendBatch();
         foreach (var datagram in datagrams)
@@ -49,11 +47,9 @@ public sealed class BatchTests : IDisposable
         Assert.Equal(datagrams, actual);
     }
 
-    [Fact]
+    [LinuxFact]
     public void UdpSocket_sends_the_rest_of_a_batch_after_one_datagram_fails()
     {
-        if (!IsBatchingSupported)
-            return;
         var batch = new SendBatch();
         // The oversized datagram fails with EMSGSIZE.
         Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagramSize + 1], Target));
@@ -82,11 +78,9 @@ public sealed class BatchTests : IDisposable
         Assert.True(large.TryAdd(new byte[DatagramHeader.MaxDatagramSize], Target));
     }
 
-    [Fact]
+    [LinuxFact]
     public void UdpSocket_sends_and_receives_batches_without_allocating()
     {
-        if (!IsBatchingSupported)
-            return;
         var (batch, received, datagram, target) = (new SendBatch(), new ReceiveBatch(16), new byte[1_200], Target);
         Assert.Equal(0, Allocations.MeasureBytes(100, SendAndReceive));
 
@@ -105,11 +99,9 @@ public sealed class BatchTests : IDisposable
         }
     }
 
-    [Fact]
+    [LinuxFact]
     public void Closing_a_UdpSocket_unblocks_a_pending_batch_receive()
     {
-        if (!IsBatchingSupported)
-            return;
         using var started = new ManualResetEventSlim();
         var thread = new Thread(() =>
         {

@@ -164,7 +164,9 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         var votes = dataDirectoryOf is null
             ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]"
             : "";
-        var directory = _directory is null ? "" : $"firecloud.storage.data-dir = \"{GetDataDirectory(dataDirectoryOf ?? node)}\"";
+        var directory = _directory is null
+            ? ""
+            : $"firecloud.storage.data-dir = {Hocon.Quote(GetDataDirectory(dataDirectoryOf ?? node))}";
         return StartNode(
             node,
             $"""

@@ -4,6 +4,7 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.TestSupport.Processes;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -285,7 +286,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
             firecloud {
               {{_options.GetMembership?.Invoke(node) ?? FormatMembership(slot, members, votes)}}
               storage.kind = {{(_options.OnDisk ? "disk" : "memory")}}
-              storage.data-dir = "{{GetDataDirectory(node)}}"
+              storage.data-dir = {{Hocon.Quote(GetDataDirectory(node))}}
               resp.listen = "{{(respPort is null ? "" : $"{host}:{respPort}")}}"
             }
             {{_options.Settings}}

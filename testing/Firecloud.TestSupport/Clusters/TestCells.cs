@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -37,7 +38,7 @@ internal static class TestCells
     {
         var cell = node / CellSize;
         var members = string.Join(", ", GetNodes(cell).Select(member => $"\"{cluster.GetEndpoint(member)}\""));
-        var directory = cluster.IsOnDisk ? $"firecloud.storage.data-dir = \"{cluster.GetDataDirectory(node)}\"" : "";
+        var directory = cluster.IsOnDisk ? $"firecloud.storage.data-dir = {Hocon.Quote(cluster.GetDataDirectory(node))}" : "";
         cluster.StartNode(
             node,
             $"firecloud {{ advanced.cell = {cell}, node = {node % CellSize}, members = [{members}], votes = [2, 1, 1, 1] }}\n"

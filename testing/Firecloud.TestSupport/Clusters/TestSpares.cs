@@ -5,6 +5,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
 using Firecloud.Server;
 using Firecloud.Server.Web;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -42,7 +43,7 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
     /// <summary>Returns the configuration with which <see cref="Start"/> starts a spare.</summary>
     public Config CreateConfig(int node, string overrides = "")
     {
-        var storage = cluster.IsOnDisk ? $"data-dir = \"{cluster.GetDataDirectory(node)}\"" : "kind = memory";
+        var storage = cluster.IsOnDisk ? $"data-dir = {Hocon.Quote(cluster.GetDataDirectory(node))}" : "kind = memory";
         var config = ConfigurationFactory.ParseString(
             $$"""
             {{Settings}}
