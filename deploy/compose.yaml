@@ -1,9 +1,12 @@
 # A four-node cluster on one machine, for development and testing. Run these commands in the directory of this file:
-#   echo "FIRECLOUD_SECRET=$(firecloud new-secret)" > .env
+#   umask 077
+#   firecloud new-secret > secret
+#   echo "FIRECLOUD_SECRET=$(cat secret)" > .env
 #   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud new-password password)" >> .env
 #   docker compose up --detach
 # Log in as the user "default": REDISCLI_AUTH=$(cat password) redis-cli -p 7379
-# Library clients use the secret from `firecloud client-secret`.
+# The firecloud command needs the option --secret-file secret. Library clients use the secret that this command prints:
+#   firecloud client-secret --secret-file secret
 # Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients and the
 # firecloud command connect to localhost:8808 through 8811, or to node-0:8808 from a container on the same network.
 x-node: &node

@@ -59,28 +59,33 @@ program="$work_dir/firecloud"
 mkdir "$artifacts"
 cd "$root"
 
-# publish PLATFORM OPTION... replaces the contents of $program.
-publish() {
-    rm -rf "$program"
-    dotnet publish "$host" "${options[@]}" -p:PublishReadyToRun=true -o "$program" -r "$@" < /dev/null
-}
+# The SDK packs every file in these directories, including those of earlier builds.
+remove_published_files() { rm -rf "$host"/bin/Release/*/*/publish; }
 
 build_packages() {
-    # The SDK packs every file in these directories, including those of earlier builds.
-    rm -rf "$host"/bin/Release/*/*/publish
-    ToolPlatforms="${platforms// /;}" dotnet pack Firecloud.sln "${options[@]}" -o "$artifacts" < /dev/null
+    remove_published_files
+    HostPlatforms="${platforms// /;}" dotnet pack Firecloud.sln "${options[@]}" -o "$artifacts" < /dev/null
 }
 
 build_image() {
-    publish "$1" --no-self-contained -t:PublishContainer \
-        -p:ContainerArchiveOutputPath="$artifacts/firecloud-$version-$1-image.tar"
+    local platform linux_platforms=() command=(build)
+    for platform in $platforms; do
+        if [[ "$platform" == linux-* ]]; then linux_platforms+=("$platform"); fi
+    done
+    if ((${#linux_platforms[@]} == 0)); then return; fi
+    # Several platforms yield a multi-architecture index. One yields a plain image, which older versions of Docker can also load.
+    if ((${#linux_platforms[@]} == 1)); then command=(publish -r "${linux_platforms[0]}"); fi
+    remove_published_files
+    HostPlatforms="$(IFS=';' && print_line "${linux_platforms[*]}")" dotnet "${command[@]}" "$host" "${options[@]}" \
+        --no-self-contained -t:PublishContainer -p:ContainerArchiveOutputPath="$artifacts/firecloud-$version-image.tar" < /dev/null
 }
 
 build_archive() {
     local extension="" owner=(--uid 0 --gid 0)
     [[ "$1" != win-* ]] || extension=.exe
     [[ "$(tar --version)" != *GNU* ]] || owner=(--owner 0 --group 0)
-    publish "$1" --self-contained
+    rm -rf "$program"
+    dotnet publish "$host" "${options[@]}" -p:PublishReadyToRun=true -o "$program" -r "$1" --self-contained < /dev/null
     mv "$program/Firecloud.Host$extension" "$program/firecloud$extension"
     cp -R "$host/README.md" deploy docs "$program"
     # When root extracts an archive, tar restores the owners and modes, so they must not depend on the build machine.
@@ -90,8 +95,8 @@ build_archive() {
 
 print_line "Building Firecloud $version (${kinds// /, }) for ${platforms// /, }..." >&2
 if contains "$kinds" packages; then build_packages; fi
+if contains "$kinds" images; then build_image; fi
 for platform in $platforms; do
-    if contains "$kinds" images && [[ "$platform" == linux-* ]]; then build_image "$platform"; fi
     if contains "$kinds" archives; then build_archive "$platform"; fi
 done
 

@@ -37,8 +37,8 @@ jobs:
         run: |
           tar -xzf build/release/firecloud-*-linux-x64.tar.gz -C build
           build/firecloud/firecloud --version
-          docker load --input build/release/firecloud-*-linux-x64-image.tar
-          docker run --rm "$(docker images --quiet firecloud)" --version
+          podman load --input build/release/firecloud-*-image.tar
+          podman run --rm "$(podman images --quiet firecloud)" --version
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: firecloud

@@ -1,8 +1,7 @@
-using System.Globalization;
 using System.Net;
-using Firecloud.Actors.Settings;
+using System.Text.Json.Nodes;
+using Firecloud.Client;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
@@ -17,6 +16,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-image-").FullName;
     private readonly int[] _ports = FreePorts.Tcp(9);
+    private readonly int[] _udpPorts = FreePorts.Udp(4);
     private ServerProcess? _registry;
 
     private string Registry => $"localhost:{_ports[8]}";
@@ -26,6 +26,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     private string Image => $"{Project}:test";
 
     private string ComposeFile => Path.Combine(_directory, "compose.yaml");
+
+    private string Archive => Directory.GetFiles(_directory, "*-image.tar").Single();
 
     public async Task InitializeAsync()
     {
@@ -38,11 +40,10 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         );
         // Replace the default host ports with free ports, because other tests may be using the defaults.
         var compose = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "compose.yaml"));
-        var udpPorts = FreePorts.Udp(4);
         for (var i = 0; i < 4; i++)
         {
             compose = compose
-                .Replace($"127.0.0.1:{8808 + i}:", $"127.0.0.1:{udpPorts[i]}:", StringComparison.Ordinal)
+                .Replace($"127.0.0.1:{8808 + i}:", $"127.0.0.1:{_udpPorts[i]}:", StringComparison.Ordinal)
                 .Replace($"127.0.0.1:{7379 + i}:", $"127.0.0.1:{_ports[i]}:", StringComparison.Ordinal)
                 .Replace($"127.0.0.1:{9808 + i}:", $"127.0.0.1:{_ports[4 + i]}:", StringComparison.Ordinal);
         }
@@ -55,34 +56,69 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         {
             await RunAsync("podman-compose", "-p", Project, "-f", ComposeFile, "down", "-t", "5", "-v");
             await RunAsync("podman", "network", "rm", "-f", $"{Project}_default");
-            await RunAsync("podman", "image", "rm", "-f", Image, $"{Registry}/dotnet:10.0");
+            await RunAsync("podman", "image", "rm", "-f", Image);
             await _registry.DisposeAsync();
         }
         Directory.Delete(_directory, recursive: true);
     }
 
     [ConditionalFact(Needs.Containers, Needs.Redis)]
-    public async Task Compose_file_starts_a_working_cluster_of_four_containers()
+    public Task Compose_file_starts_a_working_cluster_of_four_containers() => BuildAndRunAsync();
+
+    [ConditionalFact(Needs.Containers, Needs.Redis), Trait("Category", "Soak")]
+    public async Task Image_for_two_platforms_has_a_multi_architecture_index()
+    {
+        await BuildAndRunAsync("--platforms", "linux-x64,linux-arm64");
+        var root = await ReadArchivedJsonAsync("index.json");
+        var digest = (string)root["manifests"]![0]!["digest"]!;
+        var index = await ReadArchivedJsonAsync($"blobs/{digest.Replace(':', '/')}");
+        var architectures = index["manifests"]!.AsArray().Select(image => (string?)image!["platform"]!["architecture"]);
+        Assert.Equal(["amd64", "arm64"], architectures.Order());
+
+        async Task<JsonNode> ReadArchivedJsonAsync(string path) =>
+            JsonNode.Parse((await RunAndAssertSuccessAsync("tar", "-xOf", Archive, path)).Output)!;
+    }
+
+    private async Task BuildAndRunAsync(params string[] packOptions)
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));
         await RunAndAssertSuccessAsync(Path.Combine(ScriptDirectory, "base-image.sh"), $"{Registry}/dotnet:10.0");
         await DotnetSdk.PackAsync(
             "images",
             _directory,
-            $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
-            $"-p:ContainerRepository={Project}",
-            "-p:ContainerImageTag=test"
+            [
+                $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
+                $"-p:ContainerRepository={Project}",
+                "-p:ContainerImageTag=test",
+                .. packOptions,
+            ]
         );
-        await RunAndAssertSuccessAsync("podman", "load", "-q", "-i", Directory.GetFiles(_directory, "*-image.tar").Single());
+        await RunAndAssertSuccessAsync("podman", "load", "-q", "-i", Archive);
+        var clientSecret = await RunDocumentedCommandsAsync();
         await RunAndAssertSuccessAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 
         using var http = new HttpClient();
         foreach (var port in _ports[4..8])
             await Polling.UntilAsync(() => IsReadyAsync(http, port), () => $"{RunAsync("podman", "ps", "-a").Result}", 180);
-        await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
-        Assert.Equal("hello\n", (await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(3), "get", "greeting")).Output);
+        await RunRedisAsync(0, "set greeting hello");
+        Assert.Equal("hello\n", (await RunRedisAsync(3, "get greeting")).Output);
+        await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{_udpPorts[1]},secret={clientSecret}");
+        Assert.Equal("hello", (await client.GetAsync("greeting"))?.Text);
 
-        string Port(int node) => _ports[node].ToString(CultureInfo.InvariantCulture);
+        Task<ProcessResult> RunRedisAsync(int node, string command) =>
+            RunAndAssertSuccessAsync("sh", "-c", $"REDISCLI_AUTH=$(cat password) redis-cli -e -p {_ports[node]} {command}");
+    }
+
+    // Runs the commands at the top of the Compose file, except for Docker's, and returns the client secret that they print.
+    private async Task<string> RunDocumentedCommandsAsync()
+    {
+        var commands = (await File.ReadAllLinesAsync(ComposeFile))
+            .Where(line =>
+                line.StartsWith("#   ", StringComparison.Ordinal) && !line.Contains("docker", StringComparison.Ordinal)
+            )
+            .Select(line => line[1..])
+            .Prepend($"firecloud() {{ dotnet '{Command.HostDll}' \"$@\"; }}");
+        return (await RunAndAssertSuccessAsync("sh", "-ec", string.Join('\n', commands))).Output.Trim();
     }
 
     private static async Task<bool> IsReadyAsync(HttpClient http, int port)
@@ -109,9 +145,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         var info = Command.Program(program, arguments);
         info.Environment["CONTAINERS_CONF"] = Path.Combine(_directory, "containers.conf");
         info.Environment["FIRECLOUD_IMAGE"] = Image;
-        info.Environment["FIRECLOUD_SECRET"] = TestSecrets.Members;
-        info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
-        info.Environment["REDISCLI_AUTH"] = "open sesame";
+        info.WorkingDirectory = _directory;
         var run = await Command.RunAsync(info, maxDuration: TimeSpan.FromMinutes(5));
         output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
         return run;

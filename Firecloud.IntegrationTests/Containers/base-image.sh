@@ -19,5 +19,11 @@ cp -r "$sdk"/{dotnet,host,shared} "$folder/usr/share/dotnet/"
 done
 echo 'app:x:1654:1654::/home/app:/sbin/nologin' > "$folder/etc/passwd"
 chown 1654:1654 "$folder/home/app"
-tar -C "$folder" -c . | podman import -q -c 'ENV PATH=/usr/share/dotnet' -c 'USER 1654' - "$1"
-podman push -q --tls-verify=false "$1"
+podman manifest create "$1"
+# Both variants have the same files, because only the one for this machine is started.
+for architecture in amd64 arm64; do
+    tar -C "$folder" -c . | podman import -q --arch "$architecture" -c 'ENV PATH=/usr/share/dotnet' -c 'USER 1654' - "$1-$architecture"
+    podman manifest add "$1" "containers-storage:$1-$architecture"
+done
+podman manifest push -q --all --rm --tls-verify=false "$1" "docker://$1"
+podman image rm "$1-amd64" "$1-arm64"
