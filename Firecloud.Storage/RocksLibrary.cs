@@ -9,25 +9,25 @@ internal static class RocksLibrary
 {
     private const int CloneFs = 0x200;
 
+    private static readonly Lazy<Exception?> LoadError = new(() =>
+    {
+        PreloadInIsolation();
+        return TryInitializeBindings();
+    });
+
     private static bool _isPreloaded;
 
     /// <summary>Loads the library, unless it is already loaded.</summary>
     /// <exception cref="StoreRefusedException">The library is missing or cannot run on this system.</exception>
     public static void Load()
     {
-        PreloadInIsolation();
-        try
-        {
-            InitializeBindings();
-        }
-        catch (TypeInitializationException e)
-        {
-            throw new StoreRefusedException(
-                $"The native library of RocksDB cannot be loaded on this system ({RuntimeInformation.RuntimeIdentifier}). "
-                    + "Install a build for this platform (see docs/reference/artifacts.md), or set firecloud.storage.kind = memory.",
-                e
-            );
-        }
+        if (LoadError.Value is not { } error)
+            return;
+        throw new StoreRefusedException(
+            $"The native library of RocksDB cannot be loaded on this system ({RuntimeInformation.RuntimeIdentifier}). "
+                + "Install a build for this platform (see docs/reference/artifacts.md), or set firecloud.storage.kind = memory.",
+            error
+        );
     }
 
     // Runs Preload on a thread that has its own working directory, so that the other threads of an application are not affected.
@@ -72,11 +72,7 @@ internal static class RocksLibrary
         Directory.SetCurrentDirectory(AppContext.BaseDirectory);
         try
         {
-            InitializeBindings();
-        }
-        catch (TypeInitializationException)
-        {
-            // Ignore the error here. Opening the store throws the same exception, which is then reported.
+            _ = TryInitializeBindings(); // Load reports the error.
         }
         finally
         {
@@ -84,13 +80,22 @@ internal static class RocksLibrary
         }
     }
 
-    private static void InitializeBindings()
+    // Returns the error, or null if the library has been loaded.
+    private static Exception? TryInitializeBindings()
     {
         // The bindings cannot load the library from a path with characters outside the ANSI code page. They also try its name
         // without a path, which succeeds if the library is already loaded.
-        if (OperatingSystem.IsWindows())
-            _ = NativeLibrary.TryLoad("rocksdb", typeof(Native).Assembly, DllImportSearchPath.AssemblyDirectory, out _);
-        RuntimeHelpers.RunClassConstructor(typeof(Native).TypeHandle);
+        if (OperatingSystem.IsWindows() && !NativeLibrary.TryLoad("rocksdb", typeof(Native).Assembly, searchPath: null, out _))
+            return new DllNotFoundException("rocksdb.dll cannot be loaded.");
+        try
+        {
+            RuntimeHelpers.RunClassConstructor(typeof(Native).TypeHandle);
+            return null;
+        }
+        catch (TypeInitializationException e)
+        {
+            return e;
+        }
     }
 
     [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
