@@ -120,6 +120,10 @@ TABLE
         /usr/bin/python3 -c "import celery" 2> /dev/null || print_line python3-celery
         [[ -x /usr/sbin/haproxy ]] || print_line haproxy
         command -v etcd > /dev/null || print_line etcd-server
+        command -v wine > /dev/null || print_line "wine wine64"
+        command -v qemu-aarch64 > /dev/null || print_line qemu-user
+        [[ -f /usr/aarch64-linux-gnu/lib/libstdc++.so.6 ]] || print_line libstdc++6-arm64-cross
+        command -v musl-gcc > /dev/null || print_line musl-tools
         command -v sidekiq > /dev/null || print_line ruby-sidekiq
         php -r "new Redis();" &> /dev/null || print_line "php-cli php-redis"
         [[ -f /usr/share/php/Illuminate/autoload.php ]] || print_line php-laravel-framework
