@@ -199,7 +199,7 @@ public sealed class StoreDirectoryTests : IDisposable
         Assert.Equal([Path.GetDirectoryName(_fixture.DataDirectory)!], DurableFiles.SyncedDirectories);
     }
 
-    [Fact]
+    [UnixFact("directory syncs")]
     public void DurableFiles_reports_the_errno_when_a_directory_cannot_be_synced() =>
         Assert.Contains(
             "errno 2",
