@@ -17,7 +17,7 @@ public sealed class StoreDirectoryTests : IDisposable
         _fixture.Dispose();
     }
 
-    [Fact]
+    [UnixFact("file modes")]
     public async Task StoreDirectory_restricts_permissions_to_the_owner_for_new_and_existing_directories()
     {
         await FillAsync();
@@ -199,7 +199,7 @@ public sealed class StoreDirectoryTests : IDisposable
         Assert.Equal([Path.GetDirectoryName(_fixture.DataDirectory)!], DurableFiles.SyncedDirectories);
     }
 
-    [Fact]
+    [UnixFact("directory syncs")]
     public void DurableFiles_reports_the_errno_when_a_directory_cannot_be_synced() =>
         Assert.Contains(
             "errno 2",
