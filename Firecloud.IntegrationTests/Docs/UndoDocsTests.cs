@@ -18,6 +18,7 @@ public sealed class UndoDocsTests
         var blocks = page.Split("### Undo a deletion")[1].Split("```");
         string[] jobs = [.. Enumerable.Range(0, 300).Select(i => $"{i}".PadLeft(100, 'j'))];
         await redis.ExecuteAsync(["LPUSH", "jobs:mail", .. jobs]);
+        Assert.Contains("Total: 1 key, ", await RunAsync(0, "firecloud usage 'jobs:*'"), StringComparison.Ordinal);
         await RunAsync(0, "firecloud backup ./FILE.backup; firecloud delete-prefix jobs:");
         await redis.ExecuteAsync("LPUSH", "jobs:mail", "new");
 

@@ -14,7 +14,7 @@ internal readonly record struct UsageEntry(string Name, int Database, long Bytes
 /// <param name="commonLength">The length of the prefix that all names share.</param>
 internal sealed class SpaceUsage(int commonLength)
 {
-    private const int MaxEntries = 20;
+    public const int MaxEntries = 20;
 
     private readonly PriorityQueue<UsageEntry, long> _keys = new();
     private readonly PriorityQueue<UsageEntry, long> _prefixes = new();
@@ -22,6 +22,10 @@ internal sealed class SpaceUsage(int commonLength)
 
     // The per-database totals of the keys that have no separator after the common prefix. Such keys are not adjacent.
     private readonly UsageEntry[] _ungrouped = new UsageEntry[DatabaseKeys.Count];
+
+    public long TotalKeys { get; private set; }
+
+    public long TotalBytes { get; private set; }
 
     public IEnumerable<UsageEntry> Keys => GetLargest(_keys, []);
 
@@ -33,6 +37,8 @@ internal sealed class SpaceUsage(int commonLength)
         var name = DatabaseKeys.TrimPrefix(key);
         var database = DatabaseKeys.GetNumber(key);
         var bytes = name.Length + valueBytes;
+        TotalKeys++;
+        TotalBytes += bytes;
         Offer(_keys, new UsageEntry(Escaping.Word(name), database, bytes, 1));
         var length = name[commonLength..].IndexOfAny(":/"u8) + 1;
         if (length == 0)

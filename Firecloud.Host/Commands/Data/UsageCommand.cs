@@ -29,7 +29,8 @@ internal static class UsageCommand
         command.SetAction((parseResult, stop) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
-                    var range = KeyRange.Prefix(parseResult.GetValue(Prefix)!);
+                    // The table prints each prefix with an asterisk.
+                    var range = KeyRange.Prefix(parseResult.GetValue(Prefix)!.TrimEnd('*'));
                     var usage = await ProgressBar.RunAsync(isJson, bar => MeasureAsync(client, range, bar, stop));
                     if (isJson)
                         return Printer.PrintResult(
@@ -41,6 +42,10 @@ internal static class UsageCommand
                         );
                     Printer.PrintTable(["prefix", "database", "bytes", "keys"], usage.Prefixes.Select(FormatRow));
                     Printer.PrintTable(["key", "database", "bytes"], usage.Keys.Select(key => FormatRow(key)[..3]));
+                    Console.WriteLine(
+                        $"Total: {Printer.FormatCount(usage.TotalKeys, "key")}, {Printer.FormatCount(usage.TotalBytes, "byte")}. "
+                            + $"Each table lists at most {SpaceUsage.MaxEntries} rows."
+                    );
                     return ExitCodes.Success;
                 }));
         return command;
