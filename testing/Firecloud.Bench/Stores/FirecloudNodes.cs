@@ -154,7 +154,8 @@ internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespSt
 
     public string[] RedisBenchmarkOptions => nodes.User?.RedisBenchmarkOptions ?? [];
 
-    public FirecloudNodes Nodes => nodes;
+    /// <summary>Gets the UDP address (host:port) of each node.</summary>
+    public string[] Addresses => nodes.Addresses;
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
         Task.FromResult(

@@ -4,6 +4,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using static Firecloud.Bench.Metrics.Contenders;
 using static Firecloud.Bench.Metrics.LoadMetrics;
@@ -54,7 +55,7 @@ internal static class ResultsBench
         }
         return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
             + "The CPU time covers all servers.\n"
-            + $"RESP is the Redis protocol, and the owner node is the master. Only Firecloud uses secrets and passwords.\n{report.Conditions}\n";
+            + $"RESP is the Redis protocol, and the owner node is the master. Only Firecloud uses secrets and passwords, and redis-benchmark measures TLS.\n{report.Conditions}\n";
     }
 
     private static void Publish(Report report)
@@ -123,8 +124,11 @@ internal static class ResultsBench
         Metric.Create<FirecloudResp>($"`firecloud {arguments[0]}`", Secured.Owner, async (store, _) =>
         {
             var command = Command.Host(arguments);
-            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', store.Nodes.Addresses);
-            command.Environment["FIRECLOUD_SECRET"] = store.Nodes.ClientSecret;
+            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', store.Addresses);
+            using var directory = new WorkDirectory();
+            var secretFile = Path.Combine(directory.Path, "secret");
+            await TestSecrets.WriteAsync(secretFile, TestSecrets.Members);
+            command.Environment["FIRECLOUD_SECRET_FILE"] = secretFile;
             var clock = Stopwatch.StartNew();
             var result = await Command.RunAsync(command);
             if (result.ExitCode != 0)
