@@ -9,7 +9,7 @@ public sealed class OutageChartTests
 {
     private const int RowHeight = 48;
     private const int BarLeft = 200;
-    private const int PixelsPerSecond = 45;
+    private const int PixelsPerSecond = 32;
 
     private static readonly (string Scenario, string Title)[] Faults =
     [
