@@ -188,7 +188,8 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     public Task KillAllAsync() => Task.WhenAll(_nodes.Values.Select(node => node.KillAsync()));
 
     /// <summary>
-    /// Connects <see cref="Client"/> and waits until every member reports that all members are reachable and voting.
+    /// Connects <see cref="Client"/> and waits until every member serves and reports that all members are reachable and voting. A
+    /// member votes before its listeners have started, but serves only afterwards.
     /// </summary>
     /// <exception cref="InvalidOperationException">A node has exited. The message contains its log.</exception>
     public async Task UntilReadyAsync()
@@ -199,7 +200,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
             await UntilAsync(node, status =>
             {
                 ThrowIfAnyExited();
-                return Settling.AllVote(status);
+                return status.Serving && Settling.AllVote(status);
             });
         }
     }
