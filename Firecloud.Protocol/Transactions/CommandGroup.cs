@@ -14,6 +14,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>The limit on the number of commands, and on the number of declared keys, to batch into one transaction.</summary>
     public const int MaxCommands = 1024;
 
+    /// <summary>The interval at which the host must send <see cref="CreateRenewal"/>, in milliseconds.</summary>
+    public const int RenewalIntervalMs = 80;
+
+    // One check renews all locks at its owner, but the keys may have several owners.
+    private const int MaxRenewedLocks = 16;
+
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
@@ -54,6 +60,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private OperationResult? _result;
     private TransactionAttempt? _lastAttempt;
     private bool _mustRunAlone; // The first command must start again in a transaction of its own.
+    private volatile (Key Key, RecordVersion Version)[] _locksToRenew = [];
 
     /// <summary>Gets the pipelines that have not completed.</summary>
     public IReadOnlyList<Pipeline> Pipelines => _pipelines;
@@ -82,8 +89,25 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
             .Where(command => _lastAttempt is null || _lastAttempt.Committer.GetResult(command.Part).Kind == ResultKind.Done);
 
+    /// <summary>Gets a value indicating whether the group has a script, whose evaluation can outlast the lock timeout.</summary>
+    public bool NeedsRenewals { get; private set; }
+
     /// <summary>Adds a pipeline to a group that has not started.</summary>
-    public void Add(Pipeline pipeline) => _pipelines.Add(pipeline);
+    public void Add(Pipeline pipeline)
+    {
+        _pipelines.Add(pipeline);
+        NeedsRenewals = NeedsRenewals || pipeline.Commands.Any(command => command.MayUseAnyKey);
+    }
+
+    /// <summary>
+    /// Returns a phase that renews the group's locks, which the host runs beside the other phases if the group
+    /// <see cref="NeedsRenewals"/>. Its results do not matter. This method is thread-safe.
+    /// </summary>
+    public Phase CreateRenewal() =>
+        new(Array.ConvertAll(_locksToRenew, held => (held.Key, TransactionStep.CreateCheck(held.Version))), timeoutMs)
+        {
+            IsUrgent = true,
+        };
 
     /// <summary>
     /// Yields the phases that the host must execute to run the group. All pipelines are complete when the enumeration ends.
@@ -232,6 +256,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 evaluations = 0;
             }
             _lastAttempt = attempt;
+            if (NeedsRenewals)
+                _locksToRenew = GetLocksToRenew(transaction);
             // Without locks, concurrent writes may keep invalidating the reads. Halve the batch to reduce conflicts, which is
             // safe because separate commands need not commit atomically.
             var isRetryWithoutLocks = !first.MayLock && transaction.Attempts > 1;
@@ -275,6 +301,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     Workspace.AcquireGuesses(transaction);
             }
         }
+        _locksToRenew = [];
         _result = transaction.Result;
         if (_result is { Kind: ResultKind.Done })
             Workspace.RememberUndeclaredKeys();
@@ -286,6 +313,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (hasPhase)
             finish(phases);
     }
+
+    private static (Key, RecordVersion)[] GetLocksToRenew(Transaction transaction) =>
+        [.. transaction.Keys.Where(key => key.MayBeLocked).Take(MaxRenewedLocks).Select(key => (key.Key, key.Read.Chosen))];
 
     private int GetTimeoutMs()
     {

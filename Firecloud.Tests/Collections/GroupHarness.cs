@@ -38,6 +38,12 @@ internal sealed class GroupHarness
     /// <summary>Gets or sets a function that may replace the result of a request, which is then not executed.</summary>
     public Func<Key, Operation, OperationResult?>? Intercept { get; set; }
 
+    /// <summary>Gets a value indicating whether the commands of <see cref="RunCommands"/> are scripts.</summary>
+    public bool RunsScripts { get; init; }
+
+    /// <summary>Gets or sets an action that runs before each evaluation.</summary>
+    public Action<CommandGroup>? OnEvaluation { get; set; }
+
     public TreeRoot? Root =>
         Values.GetValueOrDefault(Key) is ({ } value, var kind) && ValueKinds.IsTree(kind) ? TreeRoot.Decode(kind, value) : null;
 
@@ -48,7 +54,7 @@ internal sealed class GroupHarness
     /// <summary>Runs commands that each consist of several operations, and returns each command's last result.</summary>
     public OperationResult[] RunCommands(params IEnumerable<(Key Key, Operation Operation)[]> operations)
     {
-        Command[] commands = [.. operations.Select(each => new Command(each))];
+        Command[] commands = [.. operations.Select(each => new Command(each) { MayUseAnyKey = RunsScripts })];
         var group = new CommandGroup(Context, 5000);
         group.Add(new TestPipeline(commands, MaxReadBytes) { SubmittedMs = NowMs });
         RunGroup(group);
@@ -69,7 +75,7 @@ internal sealed class GroupHarness
         foreach (var phase in group.Run(Finish))
         {
             if (phase == Phase.Evaluation)
-                Evaluate((Command)group.Current.Command, group.Workspace);
+                Evaluate(group);
             else
                 Send(phase);
         }
@@ -82,12 +88,14 @@ internal sealed class GroupHarness
         return result.Outcome == Outcome.Applied ? value : throw new InvalidOperationException(result.Message);
     }
 
-    private void Evaluate(Command command, Workspace workspace)
+    private void Evaluate(CommandGroup group)
     {
+        OnEvaluation?.Invoke(group);
+        var command = (Command)group.Current.Command;
         foreach (var (key, operation) in command.Operations)
         {
             OperationResult result;
-            while (workspace.TryRun(key, operation, out result) is { } fetch)
+            while (group.Workspace.TryRun(key, operation, out result) is { } fetch)
                 Send(fetch);
             command.Last = result;
         }

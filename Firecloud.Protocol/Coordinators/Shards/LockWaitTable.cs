@@ -55,6 +55,8 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     /// </summary>
     public List<OverdueLock> Overdue { get; } = [];
 
+    public LockRenewals Renewals { get; } = new();
+
     /// <summary>
     /// Returns true if the limits allow another request to wait for a key. Pass a null queue if the key has no waiters yet.
     /// </summary>
@@ -84,12 +86,11 @@ internal sealed class LockWaitTable(ProposerLimits limits)
         ReportIfOverdue(queue.State, held, tag, nowMs);
     }
 
-    /// <summary>Schedules a key's transaction lock for resolution if the lock is older than its timeout.</summary>
+    /// <summary>Schedules a key's transaction lock for resolution if the lock is overdue.</summary>
     public void ReportIfOverdue(KeyState state, TransactionLock held, ushort principalTag, long nowMs)
     {
-        var ageMs = nowMs - state.LockedSinceMs;
-        if (ageMs >= held.TimeoutMs)
-            Overdue.Add(new OverdueLock(state.Key, held, principalTag) { AgeMs = ageMs });
+        if (Renewals.IsOverdue(state, nowMs))
+            Overdue.Add(new OverdueLock(state.Key, held, principalTag) { AgeMs = nowMs - state.LockedSinceMs });
     }
 
     public void Add(LockQueue queue, PendingOperation pending, long nowMs)
@@ -139,6 +140,7 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     public void OnTick(long nowMs)
     {
         _resumedBytes = 0;
+        Renewals.RemoveExpired(nowMs);
         if (_queues.Count == 0)
             return;
         foreach (var queue in _queues.ToArray())

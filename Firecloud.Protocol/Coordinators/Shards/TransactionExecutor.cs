@@ -53,9 +53,12 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
 
     /// <summary>
     /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
+    /// If the transaction holds the lock, the check renews it.
     /// </summary>
     public void Check(KeyState state, PendingOperation pending, bool confirmed)
     {
+        if (state.Lock?.Version == pending.Request.Operation.ExpectedVersion)
+            context.LockWaits.Renewals.Renew(state, context.NowMs);
         // A commit that is being logged may already be visible in a shard that has a new owner.
         var passes =
             !state.IsCommitting
@@ -130,7 +133,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return Enqueue(state, pending);
         if (FindBlockingLock(state, pending.Request.Operation) is not { } held)
             return false;
-        var isOverdue = context.NowMs - state.LockedSinceMs >= held.TimeoutMs;
+        var isOverdue = context.LockWaits.Renewals.IsOverdue(state, context.NowMs);
         if (isOverdue && TryRejectAsUnavailable(pending, held, includesSource: false))
         {
             context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
@@ -148,7 +151,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             Resume(queue);
             return;
         }
-        if (held is not null && nowMs >= queue.ResolveAtMs)
+        if (held is not null && nowMs >= queue.ResolveAtMs && context.LockWaits.Renewals.IsOverdue(queue.State, nowMs))
         {
             context.LockWaits.ReportOverdue(queue, held, nowMs);
             queue.ResolveAtMs = nowMs + held.TimeoutMs;

@@ -20,6 +20,8 @@ internal sealed class GroupExecutor(ServerContext server)
     private const long BasePageCacheBytes = 64 << 20;
     private const int MaxGuessCacheBytes = 256 << 20;
 
+    private static readonly TimeSpan RenewalInterval = TimeSpan.FromMilliseconds(CommandGroup.RenewalIntervalMs);
+
     private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
 
     // Timeouts use the system clock, like those of other requests.
@@ -91,6 +93,9 @@ internal sealed class GroupExecutor(ServerContext server)
         // use a separate flow.
         var sharedFlow = new Flow(user);
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
+        using var renewalTimer = group.NeedsRenewals ? new PeriodicTimer(RenewalInterval) : null;
+        if (renewalTimer is not null)
+            _ = RenewLocksAsync(group, renewalTimer, sharedFlow);
         try
         {
             foreach (var phase in group.Run(phases => _ = FinishAsync(group, phases, sharedFlow)))
@@ -118,6 +123,12 @@ internal sealed class GroupExecutor(ServerContext server)
         // Use the thread pool, because groups without store operations complete synchronously and could overflow the stack.
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
+    }
+
+    private async Task RenewLocksAsync(CommandGroup group, PeriodicTimer timer, Flow flow)
+    {
+        while (await timer.WaitForNextTickAsync())
+            await SendAsync(group.CreateRenewal(), flow);
     }
 
     private static void ApplyBackpressure(CommandGroup group, Phase phase)

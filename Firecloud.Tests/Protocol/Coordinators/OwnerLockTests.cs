@@ -83,6 +83,40 @@ public sealed class OwnerLockTests
         }
     }
 
+    [Theory]
+    [InlineData(false, true, 50, 250), InlineData(true, true, 50, 250)] // A fast transaction keeps its timeout.
+    [InlineData(false, true, 100, 400), InlineData(true, true, 100, 400)]
+    [InlineData(false, true, 3000, 6000), InlineData(true, true, 3000, 6000)]
+    [InlineData(false, true, 40_000, 30_000), InlineData(true, true, 40_000, 30_000)]
+    [InlineData(false, false, 3000, 250), InlineData(true, false, 3000, 250)]
+    public void Checks_of_the_holder_renew_all_its_locks_for_up_to_30_seconds(
+        bool isSpeculative,
+        bool isHolder,
+        int lastCheckMs,
+        int overdueMs
+    )
+    {
+        var checkedKey = new Key("checked");
+        _owner.Submit(1, Lock(Holder, isSpeculative), checkedKey);
+        _owner.Run(2, Lock(Holder, isSpeculative));
+        var lockVersion = _owner.ReplyTo(1)!.ToResult().Chosen;
+        var check = TransactionStep.CreateCheck(isHolder ? lockVersion : Make.Version(1, 1000));
+        var context = _owner.Proposer.Context;
+        var number = 3ul;
+        var nowMs = 0;
+
+        while (context.LockWaits.Overdue.Count == 0)
+        {
+            _owner.Run(number++, BlockedRead(isSpeculative));
+            nowMs += 50;
+            _owner.Proposer.OnTick(nowMs);
+            if (nowMs <= lastCheckMs)
+                _owner.Submit(number++, check, checkedKey);
+        }
+
+        Assert.Equal(overdueMs, nowMs);
+    }
+
     [Theory, InlineData(false), InlineData(true)]
     public void Owner_refuses_a_request_as_busy_when_too_many_are_waiting(bool isSpeculative)
     {

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Firecloud.Actors.Node;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -249,6 +250,8 @@ public sealed class TransactionCostTests
     // Executes the requests of a real node in the virtual cluster, whose time passes only while a request is pending.
     private sealed class VirtualCoordinator(TransactionCostTests test, IActorRef real) : MinimalActorRef
     {
+        private volatile Flow? _readFlow;
+
         public override ActorPath Path => real.Path;
 
         public override IActorRefProvider Provider => ((IInternalActorRef)real).Provider;
@@ -265,6 +268,15 @@ public sealed class TransactionCostTests
 
         private void Execute(IReadOnlyList<PendingRequest> requests)
         {
+            // Lock renewals follow the real clock and delay no request. Unlike a validation, they are not in the flow of the reads.
+            if (
+                requests.All(request =>
+                    request is { Operation.Kind: OperationKind.Check, IsUrgent: true } && request.Flow != _readFlow
+                )
+            )
+                return;
+            if (requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
+                _readFlow = requests[0].Flow;
             OperationResult[] results;
             lock (test._cluster)
                 results = test.Send(Owner, requests.Select(request => (request.Key, request.Operation)));

@@ -63,6 +63,20 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
     {
         Workload.Count(GroupEvent.SharedGroups, group.Pipelines.Count > 1);
         Run(RunGroup(group), () => queue.Remove(group).ForEach(next => Continue(() => Start(queue, next))));
+        if (group.NeedsRenewals)
+            ScheduleRenewal(group);
+    }
+
+    private void ScheduleRenewal(CommandGroup group)
+    {
+        var renewal = new SimEvent(EventKind.TransactionStep, node.Id, node.Id, (Action)Renew, -1);
+        simulation.Schedule(CommandGroup.RenewalIntervalMs, renewal);
+
+        void Renew()
+        {
+            if (IsAlive && group.Pipelines.Count > 0)
+                Run([group.CreateRenewal()], () => ScheduleRenewal(group));
+        }
     }
 
     private IEnumerable<Phase> RunGroup(CommandGroup group)
