@@ -92,7 +92,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         var created = await PackedSamples.RunAsync(samples.Folder, "new", "console", "-o", "readme", "--no-restore");
         Assert.True(created.ExitCode == 0, $"{created}");
         var directory = Path.Combine(samples.Folder, "readme");
-        var added = await PackedSamples.RunAsync(directory, "add", "package", "Firecloud.Client", "--prerelease");
+        var added = await PackedSamples.RunAsync(directory, "add", "package", "Firecloud.Client");
         Assert.True(added.ExitCode == 0, $"{added}");
         await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), sample);
 
@@ -279,7 +279,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     {
         var installed = await PackedSamples.RunAsync(
             samples.Folder,
-            ["tool", "install", "firecloud", "--prerelease", "--tool-path", "tools", "--source", samples.Packages]
+            ["tool", "install", "firecloud", "--tool-path", "tools", "--source", samples.Packages]
         );
         Assert.True(installed.ExitCode == 0, $"{installed}");
         var libraries = Directory.GetFiles(Path.Combine(samples.Folder, "tools"), "lib*", SearchOption.AllDirectories);
