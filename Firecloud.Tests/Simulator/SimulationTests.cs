@@ -183,7 +183,7 @@ public sealed class SimulationTests
         foreach (var swarm in GroupSwarms.All.Append(OutageSwarms.Outage))
         {
             var seeds =
-                swarm == GroupSwarms.AllFaults ? 200ul
+                swarm == GroupSwarms.AllFaults ? 300ul
                 : swarm == GroupSwarms.LongHistories ? 2ul
                 : 20ul;
             for (var seed = 0ul; seed < seeds; seed++)

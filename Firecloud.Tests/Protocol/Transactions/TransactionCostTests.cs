@@ -268,7 +268,7 @@ public sealed class TransactionCostTests
 
         private void Execute(IReadOnlyList<PendingRequest> requests)
         {
-            // Lock renewals follow the real clock and delay no request. Unlike a validation, they are not in the flow of the reads.
+            // Lock renewals follow the real clock and delay nothing. Unlike a validation, they are not in the flow of the reads.
             if (
                 requests.All(request =>
                     request is { Operation.Kind: OperationKind.Check, IsUrgent: true } && request.Flow != _readFlow
