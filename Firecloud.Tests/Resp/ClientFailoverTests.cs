@@ -254,10 +254,12 @@ public sealed class ClientFailoverTests
             await using var client = await cluster.ConnectAsync(node);
             while (true)
             {
-                var response = client.ExecuteAsync("INCR", $"counter{index}");
-                if (await Task.WhenAny(response, announcement) != response)
+                await client.SendAsync(RespClient.EncodeCommand(["INCR", $"counter{index}"]));
+                // Check the socket, because the order in which two reads complete depends on the thread pool.
+                await Task.WhenAny(client.Socket.ReceiveAsync(Memory<byte>.Empty).AsTask(), announcement);
+                if (announcement.IsCompleted && client.Socket.Available == 0)
                     return;
-                Assert.Equal($":{++counters[index]}", await response);
+                Assert.Equal($":{++counters[index]}", await client.ReadAsync());
             }
         }
     }

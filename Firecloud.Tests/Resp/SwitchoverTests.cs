@@ -38,7 +38,8 @@ public sealed class SwitchoverTests
     [InlineData(nameof(RoleState.Claiming), 500, nameof(RoleState.Primary))]
     [InlineData(nameof(RoleState.Primary), null, nameof(RoleState.Primary))]
     [InlineData(nameof(RoleState.PausingPipelines), 500, nameof(RoleState.PausingCommands))]
-    [InlineData(nameof(RoleState.PausingCommands), 3000, nameof(RoleState.Released))]
+    [InlineData(nameof(RoleState.PausingCommands), 3000, nameof(RoleState.Delivering))]
+    [InlineData(nameof(RoleState.Delivering), 50, nameof(RoleState.Released))]
     [InlineData(nameof(RoleState.Released), 500, nameof(RoleState.Settling))]
     [InlineData(nameof(RoleState.Settling), 2000, nameof(RoleState.Standby))]
     public void PrimaryRole_leaves_each_state_when_the_state_times_out(string state, int? timeoutMs, string next)
@@ -79,12 +80,12 @@ public sealed class SwitchoverTests
     }
 
     [Fact]
-    public void Pause_takes_one_step_if_the_clients_are_idle_and_the_successor_claims_immediately()
+    public void Pause_is_shortest_if_the_clients_are_idle_and_the_successor_claims_immediately()
     {
         Enter(RoleState.Primary);
         _input = _input with { IsPreferred = false, HasBusyClients = false, HasRunningCommands = false, HasOtherPrimary = true };
 
-        Assert.Equal(500, RunUntil(() => _role.State == RoleState.Standby));
+        Assert.Equal(600, RunUntil(() => _role.State == RoleState.Standby));
     }
 
     [Fact]

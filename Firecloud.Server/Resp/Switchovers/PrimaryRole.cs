@@ -23,6 +23,9 @@ internal enum RoleState
     /// <summary>Clients are paused between any two commands, and the commands in progress complete.</summary>
     PausingCommands,
 
+    /// <summary>The clients read their last responses, which the announcement must not overtake.</summary>
+    Delivering,
+
     /// <summary>The node has released the primary role, and waits for its successor to claim it.</summary>
     Released,
 
@@ -42,6 +45,7 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
     private const int StepAllowanceMs = 400;
 
     private const int SlowCommandTimeoutMs = 3000;
+    private const int DeliveryDelayMs = 50;
     private const int MaxPauseExtensionMs = 1500;
 
     private long _deadlineMs = startMs + maxStartPauseMs;
@@ -52,7 +56,7 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
 
     public bool AdvertisesListeners => State >= RoleState.Standby;
 
-    public bool IsPrimary => State is >= RoleState.Primary and <= RoleState.PausingCommands;
+    public bool IsPrimary => State is >= RoleState.Primary and <= RoleState.Delivering;
 
     public bool PausesClients => State is RoleState.Starting or >= RoleState.PausingPipelines;
 
@@ -91,7 +95,8 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
             RoleState.Claiming when !input.HasLostPrimary || isOverdue => RoleState.Primary,
             RoleState.Primary when !input.IsPreferred => needsPause ? RoleState.PausingPipelines : RoleState.Standby,
             RoleState.PausingPipelines when !input.HasBusyClients || isOverdue => RoleState.PausingCommands,
-            RoleState.PausingCommands when !input.HasRunningCommands || isOverdue => RoleState.Released,
+            RoleState.PausingCommands when !input.HasRunningCommands || isOverdue => RoleState.Delivering,
+            RoleState.Delivering when isOverdue => RoleState.Released,
             RoleState.Released when input.HasOtherPrimary || isOverdue => RoleState.Settling,
             RoleState.Settling when isOverdue => RoleState.Standby,
             _ => State,
@@ -103,6 +108,7 @@ internal sealed class PrimaryRole(long startMs, long maxStartPauseMs)
         {
             RoleState.Claiming => FailoverDelayMs,
             RoleState.PausingCommands => SlowCommandTimeoutMs,
+            RoleState.Delivering => DeliveryDelayMs,
             // Anything that delayed the earlier steps is likely to delay the announcement and the clients too.
             RoleState.Settling => _stepMs + Math.Min(nowMs - _pauseStartMs, MaxPauseExtensionMs),
             _ => _stepMs,
