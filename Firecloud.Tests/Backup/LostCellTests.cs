@@ -87,7 +87,8 @@ public sealed class LostCellTests : IDisposable
         await using var client = await ConnectAsync(cluster, 5);
         var (map, moved) = (cluster.GetMap(), GetKeys(cluster.GetMap(), 1));
         await client.PutAsync(moved[0], "new");
-        await client.DeleteAsync(moved[1]);
+        await client.PutAsync(moved[1], "new"); // Deleting an absent key would write no tombstone.
+        Assert.True(await client.DeleteAsync(moved[1]));
         await cluster.CrashAsync(0);
         cluster.StartNode(0);
 
