@@ -38,6 +38,7 @@ internal static class EnduranceRun
                 + $"{arguments.Rate} steps per second";
             log.Add(new RunEvent(DateTime.UtcNow, DateTime.UtcNow + duration, EventKind.Load, "run", text));
             running.Add(workloads.RunAsync(backupInterval: TimeSpan.FromMinutes(Math.Min(10, arguments.Minutes / 3.0))));
+            running.Add(workloads.FillChangeLogsAsync(duration));
             using var faults = new FaultInjector(cluster, log, duration, profile);
             var moves = arguments.Cells > 1 ? faults.MoveAsync() : Task.CompletedTask;
             await Task.WhenAll(faults.InjectAllAsync(seed), moves, Task.Delay(duration, stop));

@@ -49,8 +49,9 @@ internal sealed class SecureCluster : IAsyncDisposable
                 firecloud.security.secrets = ["file:{{_secretFile}}"]
                 firecloud.security.client-secrets = [{ name = "app", secret = "{{TestSecrets.Clients}}" }]
                 firecloud.security.users = ["app {{hash}} write {{Prefix}}", "monitor {{hash}} status"]
-                # The default assumes one node per machine, and a cache that is still filling would look like a leak.
+                # The defaults assume one node per machine, and a cache that is still filling would look like a leak.
                 firecloud.storage.block-cache = 64 MiB
+                firecloud.advanced.coordinator.max-cached-keys = 5000
                 firecloud.http.listen = "*:{{HttpPort}}"
                 {{_pki.GetSettings(_pki.IssueServer())}}
                 {{(settings is null ? "" : $"include \"{settings}\"")}}

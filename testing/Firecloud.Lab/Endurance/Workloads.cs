@@ -6,6 +6,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
+using Firecloud.Protocol.Replicas;
 using Firecloud.TestSupport.Checker;
 using static Firecloud.Lab.Endurance.SecureCluster;
 
@@ -83,6 +84,23 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             ),
             TakeBackupsAsync(backupInterval)
         );
+
+    /// <summary>
+    /// Fills the change logs between the last restart of the master and the second third of the run. The paced workloads would
+    /// need over an hour for that, and the growth would look like a leak.
+    /// </summary>
+    public async Task FillChangeLogsAsync(TimeSpan runDuration)
+    {
+        var batches = Enumerable.Range(0, Math.Min(keys, new ChangeLogLimits().MaxEntries)).Chunk(100).ToArray();
+        await load.DelayAsync(runDuration / 4);
+        using var timer = new PeriodicTimer(runDuration / 12 / batches.Length);
+        foreach (var batch in batches.TakeWhile(_ => !load.End.IsCancellationRequested))
+        {
+            var entries = batch.ToDictionary(key => $"{Prefix}filler/{key:D8}", _ => "");
+            await load.CallAsync(Watches, () => _bulk.PutManyAsync(entries));
+            await timer.WaitForNextTickAsync(CancellationToken.None);
+        }
+    }
 
     /// <summary>Checks the whole data set, the accounts, the queue and the stream after the load has ended.</summary>
     public async Task CheckFinalStateAsync()
