@@ -1,4 +1,5 @@
 using Firecloud.Actors.Node;
+using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Switchovers;
 using Xunit;
 
@@ -87,6 +88,9 @@ public sealed class SwitchoverTests
 
         Assert.Equal(600, RunUntil(() => _role.State == RoleState.Standby));
     }
+
+    [Fact]
+    public void Clients_are_paused_before_the_first_step() => Assert.NotNull(new Switchover(server: null!).Pause);
 
     [Fact]
     public void Claim_is_abandoned_if_the_lost_primary_returns()

@@ -18,7 +18,7 @@ internal sealed class Switchover(RespServer server)
     private readonly ConnectionDrain _drain = new();
     private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private volatile ClientPause? _pause;
+    private volatile ClientPause? _pause = new(); // The listeners accept clients before RunAsync is called.
     private volatile StopRequest _stop;
     private RedisListeners _advertised = RedisListeners.None;
 
