@@ -3,6 +3,7 @@ using Firecloud.Client.Connections;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Watches;
 
@@ -11,10 +12,11 @@ namespace Firecloud.Client.Watches;
 /// </summary>
 /// <param name="store">The operations that send the requests.</param>
 /// <param name="cell">The number of the cell, which is ignored while the client has no cluster map.</param>
-/// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
+/// <param name="attemptTimeout">The time after which a request to one node fails.</param>
 internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan attemptTimeout)
 {
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+    private const int RetryDelayMs = 200;
+    private const int HedgeDelayMs = 1000; // A healthy node starts a watch within this time.
 
     private string? _node;
 
@@ -29,7 +31,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     public async Task<Membership> ConnectAsync(WatchRequest request, CancellationToken stop)
     {
         while (!await TryAsync(() => store.Connection.WaitUntilConnectedAsync(attemptTimeout, stop), stop).ConfigureAwait(false))
-            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            await Task.Delay(RetryDelayMs, stop).ConfigureAwait(false);
         var members = store.Nodes.Membership;
         var length = KeyNames.Get(request.Prefix).Length;
         return members.Limits is { MaxKeyBytes: var max } && length > max
@@ -43,34 +45,61 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
     public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
     {
-        for (; store.IsOpen; await Task.Delay(RetryDelay, stop).ConfigureAwait(false))
+        // The current node's request is not hedged, because it is a long poll, so a slow response does not indicate a failure.
+        if (_node is { } node && store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == node) != false)
         {
-            // Nodes are tried one at a time, because a watch is a long poll, so a slow response does not indicate a failure.
-            var call = new MemberCall<string>(hedgeDelayMs: 0, maxHedgeDelayMs: 0);
-            while (call.TakeNext(GetNodes(), call.Asked.Contains, nowMs: 0) is { } node)
-            {
-                if (await TryRequestAsync(node, request, stop).ConfigureAwait(false) is { } response)
-                    return response;
-            }
-            if (call.Asked.Count == 0)
-                LastError = $"No member of cell {cell} is responding.";
+            if (await TryReceiveAsync(node, () => SendAsync(node, request, stop), stop).ConfigureAwait(false) is { } response)
+                return response;
         }
-        throw new FirecloudRefusedException("The client was closed.");
+        return await FindNodeAsync(request, stop).ConfigureAwait(false);
     }
 
     /// <summary>Requests the current cluster map from the node that sent the last response.</summary>
     public void RefreshMap() => store.Nodes.RefreshMap(_node!);
 
-    // The member list is read again each time, so that a long-running watch follows membership changes.
-    private IReadOnlyList<string> GetNodes() =>
-        _node is not null && store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) != false
-            ? [_node]
-            : [.. store.Nodes.GetContacts(cell).OrderBy(node => node != store.Nodes.PreferredNode)];
+    // Sends hedged requests, so that a request that was lost on a failed link does not delay the watch until its timeout.
+    private async Task<WatchResponse> FindNodeAsync(WatchRequest request, CancellationToken stop)
+    {
+        var call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
+        List<(string Node, Task<object> Response)> pending = [];
+        try
+        {
+            while (store.IsOpen)
+            {
+                if (call.TakeNext(GetNodes(), call.IsPending, store.Time.MonotonicMs()) is { } next)
+                    pending.Add((next, SendAsync(next, request, stop)));
+                if (call.Asked.Count == 0)
+                    LastError = $"No member of cell {cell} is responding.";
+                await Task.WhenAny([.. pending.Select(p => p.Response), Task.Delay(RetryDelayMs, stop)]).ConfigureAwait(false);
+                stop.ThrowIfCancellationRequested();
+                foreach (var ended in pending.FindAll(p => p.Response.IsCompleted))
+                {
+                    if (await TryReceiveAsync(ended.Node, () => ended.Response, stop).ConfigureAwait(false) is { } response)
+                        return response;
+                    pending.Remove(ended);
+                    call.OnFailure(ended.Node, refusal: null, store.Time.MonotonicMs() + RetryDelayMs);
+                }
+            }
+            throw new FirecloudRefusedException("The client was closed.");
+        }
+        finally
+        {
+            pending.ForEach(p => CellWatch.Abandon(p.Response));
+        }
+    }
 
-    private async Task<WatchResponse?> TryRequestAsync(string node, WatchRequest request, CancellationToken stop)
+    // The member list is read again each time, so that a long-running watch follows membership changes. The node that has just
+    // failed comes last.
+    private IReadOnlyList<string> GetNodes() =>
+        [.. store.Nodes.GetContacts(cell).OrderBy(node => node == _node).ThenBy(node => node != store.Nodes.PreferredNode)];
+
+    private Task<object> SendAsync(string node, WatchRequest request, CancellationToken stop) =>
+        store.Watches.RequestAsync(node, request, attemptTimeout, stop);
+
+    private async Task<WatchResponse?> TryReceiveAsync(string node, Func<Task<object>> attempt, CancellationToken stop)
     {
         object? response = null;
-        await TryAsync(SendAsync, stop).ConfigureAwait(false);
+        await TryAsync(async () => response = await attempt().ConfigureAwait(false), stop).ConfigureAwait(false);
         if (response is WatchResponse expected)
         {
             _node = node;
@@ -85,11 +114,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
             LastError = $"{node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
         if (store.Nodes.PreferredNode == node)
             store.Nodes.PreferredNode = null;
-        _node = null;
         return null;
-
-        async Task SendAsync() =>
-            response = await store.Watches.RequestAsync(node, request, attemptTimeout, stop).ConfigureAwait(false);
     }
 
     // Runs an operation, and returns false if it fails with a retryable error.

@@ -1,6 +1,8 @@
 // Tests watches through the client. Even if nodes fail, a watcher must receive every change or be notified that it missed some.
 using System.Collections.Concurrent;
 using Firecloud.Client;
+using Firecloud.Client.Watches;
+using Firecloud.Protocol.Messages;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -82,6 +84,20 @@ public sealed class WatchTests
             var events = new[] { await ReadNextEventAsync(watch), await ReadNextEventAsync(watch) };
             Assert.Equal(["Deleted k/y", "Set k/x 1"], events.Order(StringComparer.Ordinal));
         }
+    }
+
+    [Fact]
+    public async Task Watch_asks_another_node_before_a_lost_request_times_out()
+    {
+        await using var cluster = await InProcessCluster.StartAsync();
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
+        await cluster.CrashAsync(3);
+        client.Nodes.PreferredNode = cluster.GetEndpoint(3);
+        Assert.Contains(client.Nodes.PreferredNode, client.Nodes.GetContacts(cell: 0));
+        var failover = new NodeFailover(client.Operations, cell: 0, attemptTimeout: TimeSpan.FromHours(1));
+        using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(30));
+        var response = await failover.RequestAsync(new WatchRequest([], Channel: 0, After: 0, Token: null), stop.Token);
+        Assert.True(response.IsNewChannel);
     }
 
     [Fact, Trait("Category", "Extended")]
