@@ -91,15 +91,16 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     /// </summary>
     public async Task FillChangeLogsAsync(TimeSpan runDuration)
     {
-        var batches = Enumerable.Range(0, Math.Min(keys, new ChangeLogLimits().MaxEntries)).Chunk(100).ToArray();
+        var batches = new Queue<int[]>(Enumerable.Range(0, Math.Min(keys, new ChangeLogLimits().MaxEntries)).Chunk(100));
         await load.DelayAsync(runDuration / 4);
-        using var timer = new PeriodicTimer(runDuration / 12 / batches.Length);
-        foreach (var batch in batches.TakeWhile(_ => !load.End.IsCancellationRequested))
+        await load.RepeatAsync(Watches, runDuration / 12 / batches.Count, async () =>
         {
+            if (!batches.TryPeek(out var batch))
+                return;
             var entries = batch.ToDictionary(key => $"{Prefix}filler/{key:D8}", _ => "");
-            await load.CallAsync(Watches, () => _bulk.PutManyAsync(entries));
-            await timer.WaitForNextTickAsync(CancellationToken.None);
-        }
+            if (await load.CallAsync(Watches, () => _bulk.PutManyAsync(entries)))
+                batches.Dequeue();
+        });
     }
 
     /// <summary>Checks the whole data set, the accounts, the queue and the stream after the load has ended.</summary>
