@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.Client.Watches;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 
@@ -47,7 +48,12 @@ internal sealed class SharedWatches(NodeCalls nodes)
         lock (_inFlightRequests)
         {
             isInitiator = !_inFlightRequests.TryGetValue(requestKey, out var response);
-            return response ?? (_inFlightRequests[requestKey] = Task.Run(SendSharedRequestAsync));
+            if (response is null)
+            {
+                response = _inFlightRequests[requestKey] = Task.Run(SendSharedRequestAsync);
+                CellWatch.Abandon(response); // All of its watches may be cancelled before it fails.
+            }
+            return response;
         }
 
         async Task<object> SendSharedRequestAsync()

@@ -23,6 +23,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
     public string LastError { get; private set; } = "";
 
+    private static long NowMs => TimeProvider.System.MonotonicMs();
+
     /// <summary>
     /// Waits until the client is connected, and validates the watched key or prefix against the key size limit.
     /// </summary>
@@ -66,7 +68,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         {
             while (store.IsOpen)
             {
-                if (call.TakeNext(GetNodes(), call.IsPending, store.Time.MonotonicMs()) is { } next)
+                if (call.TakeNext(GetNodes(), call.IsPending, NowMs) is { } next)
                     pending.Add((next, SendAsync(next, request, stop)));
                 if (call.Asked.Count == 0)
                     LastError = $"No member of cell {cell} is responding.";
@@ -77,7 +79,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
                     if (await TryReceiveAsync(ended.Node, () => ended.Response, stop).ConfigureAwait(false) is { } response)
                         return response;
                     pending.Remove(ended);
-                    call.OnFailure(ended.Node, refusal: null, store.Time.MonotonicMs() + RetryDelayMs);
+                    call.OnFailure(ended.Node, refusal: null, NowMs + RetryDelayMs);
                 }
             }
             throw new FirecloudRefusedException("The client was closed.");
