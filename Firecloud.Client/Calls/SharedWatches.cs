@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using Firecloud.Client.Watches;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 
@@ -51,7 +50,7 @@ internal sealed class SharedWatches(NodeCalls nodes)
             if (response is null)
             {
                 response = _inFlightRequests[requestKey] = Task.Run(SendSharedRequestAsync);
-                CellWatch.Abandon(response); // All of its watches may be cancelled before it fails.
+                response.Abandon(); // All of its watches may be cancelled before it fails.
             }
             return response;
         }

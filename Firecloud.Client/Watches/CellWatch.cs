@@ -91,7 +91,7 @@ internal sealed class CellWatch : IDisposable
     /// </summary>
     public void OnFullRead(WatchCoverage coverage)
     {
-        Abandon(_read);
+        _read?.Abandon();
         _read = null;
         _heldBack = null;
         _token = null;
@@ -106,13 +106,10 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Cancels the long poll or key read that is in progress.</summary>
     public void Dispose()
     {
-        Abandon(Step);
+        Step?.Abandon();
         _stop.Cancel();
         _stop.Dispose();
     }
-
-    /// <summary>Observes the error of a task, so that the application does not get an UnobservedTaskException event.</summary>
-    internal static void Abandon(Task? task) => _ = task?.ContinueWith(t => t.Exception, TaskScheduler.Default);
 
     // Long-polls the cell, and returns the response with its arrival time. If the watch is listing all keys, the response is
     // processed only afterwards, and the arrival time reveals that its changes may be older than the listed values.

@@ -86,7 +86,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         }
         finally
         {
-            pending.ForEach(p => CellWatch.Abandon(p.Response));
+            pending.ForEach(p => p.Response.Abandon());
         }
     }
 

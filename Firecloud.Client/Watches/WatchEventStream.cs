@@ -152,7 +152,7 @@ internal sealed class WatchEventStream : IDisposable
         var stall = new StallMonitor(_store, _request, _options.OnStall).WaitAsync(end.Task.WaitAsync(_stop), () =>
             "A cell that serves watched keys is unavailable or has not received its shards. Run 'firecloud status'."
         );
-        CellWatch.Abandon(stall);
+        stall.Abandon();
         return (end, stall);
     }
 
