@@ -151,6 +151,21 @@ public class EnduranceTests
         Assert.Equal(expected, warning is null || ErrorClassifier.FindCause(warning, faults) is not null);
     }
 
+    [Theory]
+    [InlineData(0, "2026-01-02T00:00:15.000Z", true)]
+    [InlineData(0, "2026-01-02T00:00:19.000Z", false)]
+    [InlineData(1, "2026-01-02T00:00:15.000Z", false)]
+    public void Warning_of_a_node_with_a_wrong_clock_is_matched_at_its_true_time(int node, string time, bool expected)
+    {
+        RunEvent[] causes =
+        [
+            new(At(10), At(20), EventKind.Fault, FaultInjector.ClockAhead, "") { Nodes = [0] },
+            new(At(14), At(15), EventKind.Condition, MachineMonitor.DiskStall, ""),
+        ];
+        var warning = ErrorClassifier.ParseWarning(node, $"{time} warn: replica[214] text")!;
+        Assert.Equal(expected, ErrorClassifier.FindCause(warning, causes) is not null);
+    }
+
     [Fact]
     public void Leak_check_tolerates_warm_up_and_spikes_but_rejects_steady_growth_and_missing_samples()
     {

@@ -25,6 +25,7 @@ internal static class EnduranceRun
         await cluster.RecoverAsync();
         log.Add(new RunEvent(startedAt, DateTime.UtcNow, EventKind.Fault, FaultInjector.Startup, "four members"));
 
+        await using var monitor = new MachineMonitor(cluster, log);
         await using var client = await cluster.ConnectAsync();
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var load = new LoadRunner(cluster, client, log, arguments.Rate, end.Token);

@@ -41,11 +41,18 @@ internal static partial class ErrorClassifier
     }
 
     /// <summary>Returns the first fault or condition that coincides with an error and could have caused it, or null.</summary>
-    public static RunEvent? FindCause(RunEvent error, IEnumerable<RunEvent> causes) =>
-        causes.FirstOrDefault(cause =>
-            (Coincide(cause, error, TimeSpan.Zero) || Coincide(cause, error, GetClockOffset(cause.Source)))
-            && Permits(cause, error)
+    public static RunEvent? FindCause(RunEvent error, IReadOnlyList<RunEvent> causes)
+    {
+        // A node with a wrong clock also writes wrong times to its log.
+        var clockOffset = causes
+            .Where(cause => error.Kind == EventKind.Warning && error.Nodes.Any(cause.Nodes.Contains))
+            .Select(cause => (Cause: cause, Offset: GetClockOffset(cause.Source)))
+            .FirstOrDefault(fault => fault.Offset != TimeSpan.Zero && Coincide(fault.Cause, error, fault.Offset))
+            .Offset;
+        return causes.FirstOrDefault(cause =>
+            (Coincide(cause, error, TimeSpan.Zero) || Coincide(cause, error, clockOffset)) && Permits(cause, error)
         );
+    }
 
     /// <summary>Returns the sampling intervals in which a node's GC pauses add up to at least the link timeout.</summary>
     public static IEnumerable<RunEvent> FindCollectionPauses(IEnumerable<Measurement> totals) =>
@@ -54,7 +61,6 @@ internal static partial class ErrorClassifier
         where pair.Second.Value - pair.First.Value >= LinkTimeoutSeconds
         select new RunEvent(pair.First.At, pair.Second.At, EventKind.Condition, CollectionPause, node.Key);
 
-    // A node with a wrong clock also writes wrong times to its log.
     private static bool Coincide(RunEvent cause, RunEvent error, TimeSpan clockOffset) =>
         error.To - clockOffset >= cause.From && error.From - clockOffset - cause.To <= Grace;
 
@@ -79,7 +85,8 @@ internal static partial class ErrorClassifier
     private static bool PermitsWarning(string cause, RunEvent warning)
     {
         var isNodeStarting = cause is Startup or CellChange or Kill or LostDisk or Restart;
-        var isNodeSlow = cause is Pause or Sampler.ProcessorStall or Sampler.Saturation || Slowdowns.Contains(cause);
+        var isNodeSlow =
+            cause is Pause or MachineMonitor.ProcessorStall or MachineMonitor.Saturation || Slowdowns.Contains(cause);
         var isNodeUnreachable = isNodeStarting || cause is Pause or Partition or NoQuorum;
         return warning.Source switch
         {
@@ -87,7 +94,7 @@ internal static partial class ErrorClassifier
             "F106" or "F270" => isNodeUnreachable || isNodeSlow,
             "F112" or "F127" => isNodeSlow,
             "F202" or "F205" => isNodeStarting,
-            "F214" => isNodeSlow || cause is Sampler.DiskStall,
+            "F214" => isNodeSlow || cause is MachineMonitor.DiskStall,
             "F217" or "F219" => isNodeSlow || cause is ClockAhead or ClockBehind,
             "F206" or "F315" => cause is CellChange or Pause or Partition or NoQuorum,
             // Akka.Remote reports an unreachable peer without an event ID.

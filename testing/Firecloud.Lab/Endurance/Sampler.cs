@@ -10,80 +10,12 @@ internal sealed class Sampler(LoadRunner load)
     /// <summary>The name of the series for the harness process, which hosts all clients.</summary>
     public const string Clients = "clients";
 
-    public const string ProcessorStall = "processor stall";
-    public const string Saturation = "saturated processors";
-    public const string DiskStall = "disk stall";
-
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan MinStall = TimeSpan.FromMilliseconds(50);
 
     private readonly Dictionary<string, (int Process, TimeSpan Cpu, DateTime At)> _previous = [];
-    private (DateTime At, Dictionary<int, double> Seconds) _cpu = (DateTime.UtcNow, []);
     private (DateTime At, TimeSpan Total)? _steal;
 
-    public async Task RunAsync()
-    {
-        using var file = File.OpenHandle(
-            Path.Combine(load.Cluster.Network.Slot.WorkDirectory, "probe"),
-            FileMode.Create,
-            FileAccess.Write
-        );
-        await Task.WhenAll(
-            load.RepeatAsync("sampler", Interval, SampleAsync),
-            load.RepeatAsync("sampler", TimeSpan.FromSeconds(1), DetectSaturationAsync),
-            ProbeAsync(ProcessorStall, pauseMs: 0, () => load.End.WaitHandle.WaitOne(20)),
-            ProbeAsync(DiskStall, pauseMs: 20, () =>
-            {
-                RandomAccess.Write(file, "probe"u8, 0);
-                RandomAccess.FlushToDisk(file);
-            })
-        );
-    }
-
-    // A probe has its own thread, so that it measures the machine and not the thread pool.
-    private Task ProbeAsync(string name, int pauseMs, Action probe) =>
-        Task.Factory.StartNew(
-            () =>
-            {
-                while (!load.End.WaitHandle.WaitOne(pauseMs))
-                {
-                    var (from, collections) = (DateTime.UtcNow, GC.GetTotalPauseDuration());
-                    probe();
-                    var stall = DateTime.UtcNow - from - (GC.GetTotalPauseDuration() - collections);
-                    if (stall > MinStall)
-                        load.Log.Add(
-                            new RunEvent(from, DateTime.UtcNow, EventKind.Condition, name, $"{stall.TotalMilliseconds:0} ms")
-                        );
-                }
-            },
-            CancellationToken.None,
-            TaskCreationOptions.LongRunning,
-            TaskScheduler.Default
-        );
-
-    // Records each second in which the nodes and clients saturate the CPU, which is an artifact of sharing one machine.
-    private Task DetectSaturationAsync()
-    {
-        var (nodes, previous) = (load.Cluster.Cells.Nodes, _cpu);
-        try
-        {
-            _cpu = (
-                DateTime.UtcNow,
-                nodes.RunningNodes.Select(nodes.Node).ToDictionary(node => node.Id, node => node.CpuSeconds)
-            );
-        }
-        catch (IOException)
-        {
-            return Task.CompletedTask; // A node has just been killed.
-        }
-        _cpu.Seconds[Environment.ProcessId] = Environment.CpuUsage.TotalTime.TotalSeconds;
-        var cores =
-            _cpu.Seconds.Sum(p => p.Value - previous.Seconds.GetValueOrDefault(p.Key, p.Value))
-            / (_cpu.At - previous.At).TotalSeconds;
-        if (cores > 0.8 * Environment.ProcessorCount)
-            load.Log.Add(new RunEvent(previous.At, _cpu.At, EventKind.Condition, Saturation, $"{cores:0.0} cores"));
-        return Task.CompletedTask;
-    }
+    public Task RunAsync() => load.RepeatAsync("sampler", Interval, SampleAsync);
 
     private async Task SampleAsync()
     {
