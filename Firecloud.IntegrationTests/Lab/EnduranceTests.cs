@@ -152,6 +152,17 @@ public class EnduranceTests
     }
 
     [Theory]
+    [InlineData(FaultInjector.LinkFailure)]
+    [InlineData(FaultInjector.ClockAhead)]
+    [InlineData(FaultInjector.ClockBehind)]
+    public void Client_error_is_not_attributed_to_a_fault_that_leaves_its_node_available(string name)
+    {
+        var fault = new RunEvent(At(10), At(20), EventKind.Fault, name, "") { Nodes = [0] };
+        var error = new RunEvent(At(15), At(15), EventKind.Refused, "data", "NOQUORUM: text") { Nodes = [0] };
+        Assert.Null(ErrorClassifier.FindCause(error, [fault]));
+    }
+
+    [Theory]
     [InlineData(0, "2026-01-02T00:00:15.000Z", true)]
     [InlineData(0, "2026-01-02T00:00:19.000Z", false)]
     [InlineData(1, "2026-01-02T00:00:15.000Z", false)]

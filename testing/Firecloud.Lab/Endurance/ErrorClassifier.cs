@@ -74,6 +74,7 @@ internal static partial class ErrorClassifier
 
     private static bool PermitsClientError(RunEvent cause, RunEvent error, string code) =>
         AvailabilityErrors.Contains(code, StringComparer.OrdinalIgnoreCase)
+        && cause.Source is not (LinkFailure or ClockAhead or ClockBehind)
         && (cause.Source != Restart || code is "no connection" or "connection lost" or "LOADING")
         && (
             cause.Source == NoQuorum

@@ -108,8 +108,7 @@ internal sealed class FaultInjector(SecureCluster cluster, RunLog log, TimeSpan 
                 continue;
             }
             var text = $"nodes {string.Join(", ", fault.Nodes)} for {fault.Duration.TotalSeconds:0.0} s";
-            var disabled = fault.Name is LinkFailure or ClockAhead or ClockBehind ? [] : fault.Nodes;
-            await RunExclusivelyAsync(fault.Name, text, disabled, () => InjectAsync(fault));
+            await RunExclusivelyAsync(fault.Name, text, fault.Nodes, () => InjectAsync(fault));
         }
     }
 

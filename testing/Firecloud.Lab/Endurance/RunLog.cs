@@ -33,7 +33,7 @@ internal enum EventKind
 internal sealed record RunEvent(DateTime From, DateTime To, EventKind Kind, string Source, string Text)
 {
     /// <summary>
-    /// Gets the nodes involved: those that a fault disables, the one that a Redis client uses, or the one that logged a warning.
+    /// Gets the nodes involved: those that a fault affects, the one that a Redis client uses, or the one that logged a warning.
     /// </summary>
     public IReadOnlyList<int> Nodes { get; init; } = [];
 }
