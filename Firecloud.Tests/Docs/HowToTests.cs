@@ -150,7 +150,8 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             "both have led twice"
         );
         await cancellation.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => both);
+        // A loop throws only if it is waiting for the lock. Between two terms, neither is.
+        Assert.True(await Record.ExceptionAsync(() => both) is null or OperationCanceledException);
         Assert.Equal(1, maxLeaders);
     }
 
