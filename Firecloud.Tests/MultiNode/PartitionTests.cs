@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using Akka.Actor;
 using Akka.Remote;
 using Firecloud.Protocol.Model;
 using Xunit;
@@ -75,6 +76,23 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
             clock.Start();
             return clock.Elapsed.TotalSeconds < seconds;
         });
+    }
+
+    [Fact]
+    public async Task Members_reconnect_after_Akka_has_quarantined_a_running_process()
+    {
+        await StartClusterAsync(votes: [1, 1]);
+        var peer = (ExtendedActorSystem)Cluster.System(1);
+        var provider = (RemoteActorRefProvider)((ExtendedActorSystem)Cluster.System(0)).Provider;
+        Cluster.System(0).EventStream.Subscribe(TestActor, typeof(QuarantinedEvent));
+        Cluster.System(0).EventStream.Subscribe(TestActor, typeof(AssociatedEvent));
+
+        // Akka does this when it handles an association from the peer's previous process after one to its current process.
+        provider.Quarantine(peer.Provider.DefaultAddress, AddressUidExtension.Uid(peer));
+
+        await FishForMessageAsync(message => message is QuarantinedEvent, Timeout);
+        await ExpectMsgAsync<AssociatedEvent>(Timeout);
+        await EventuallyAsync(() => ExpectServingAsync(0, 1));
     }
 
     private async Task SplitAndHealAsync(Func<int, bool> continueAfterRounds)
