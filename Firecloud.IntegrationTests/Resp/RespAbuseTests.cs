@@ -22,9 +22,12 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
 
     private static readonly string[] Attackers = [Attacker, .. Enumerable.Range(2, 5).Select(i => $"{Attacker}{i}")];
 
+    // The garbage pages of several attackers can briefly fill an in-memory store. The heap omits that store's typical size.
     [Fact]
     public Task Node_serves_another_user_when_every_command_is_abused() =>
-        AbuseEveryCommandAsync(Attackers.Length, connections: 2, repeats: 8);
+        WithTargetAsync(new Target { OnDisk = true, HeapBytes = 320 << 20 }, tests =>
+            tests.AbuseEveryCommandAsync(Attackers.Length, connections: 2, repeats: 8)
+        );
 
     [Fact]
     [Trait("Category", "Soak")]
@@ -71,41 +74,34 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
 
     [Fact]
     [Trait("Category", "Soak")]
-    public async Task Node_completes_or_refuses_large_writes_from_2000_connections()
-    {
-        var large = new Target { HeapBytes = 1536 << 20 };
-        try
-        {
-            await large.InitializeAsync();
-            var tests = new RespAbuseTests(large, output);
-            await tests.WhileServingAsync(async () =>
-            {
-                var puts = await tests.AttackAsync(2000, Encode([AbusiveCommands.Fixtures["large"]]));
-                output.WriteLine(string.Join(", ", puts.CountBy(response => response[..Math.Min(response.Length, 20)].Trim())));
-                Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
-            });
-        }
-        finally
-        {
-            await large.DisposeAsync();
-        }
-    }
+    public Task Node_completes_or_refuses_large_writes_from_2000_connections() =>
+        WithTargetAsync(new Target { HeapBytes = 1536 << 20 }, tests => tests.WriteLargeValuesAsync(connections: 2000));
 
     [Fact]
     [Trait("Category", "Soak")]
-    public async Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap()
+    public Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap() =>
+        WithTargetAsync(new Target { OnDisk = true }, tests => tests.UseLargeValuesInTransactionsAsync());
+
+    private async Task WithTargetAsync(Target own, Func<RespAbuseTests, Task> test)
     {
-        var onDisk = new Target { OnDisk = true };
         try
         {
-            await onDisk.InitializeAsync();
-            await new RespAbuseTests(onDisk, output).UseLargeValuesInTransactionsAsync();
+            await own.InitializeAsync();
+            await test(new RespAbuseTests(own, output));
         }
         finally
         {
-            await onDisk.DisposeAsync();
+            await own.DisposeAsync();
         }
     }
+
+    private Task WriteLargeValuesAsync(int connections) =>
+        WhileServingAsync(async () =>
+        {
+            var puts = await AttackAsync(connections, Encode([AbusiveCommands.Fixtures["large"]]));
+            output.WriteLine(string.Join(", ", puts.CountBy(response => response[..Math.Min(response.Length, 20)].Trim())));
+            Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
+        });
 
     private Task UseLargeValuesInTransactionsAsync() =>
         WhileServingAsync(async () =>
