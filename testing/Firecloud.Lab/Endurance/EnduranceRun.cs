@@ -21,11 +21,11 @@ internal static class EnduranceRun
         var startedAt = DateTime.UtcNow;
         await using var network = await LabNetwork.CreateAsync(SecureCluster.Nodes, profile);
         await using var cluster = new SecureCluster(network, arguments.Settings, log, stop);
+        await using var monitor = new MachineMonitor(cluster, log);
         await cluster.StartAsync();
         await cluster.RecoverAsync();
         log.Add(new RunEvent(startedAt, DateTime.UtcNow, EventKind.Fault, FaultInjector.Startup, "four members"));
 
-        await using var monitor = new MachineMonitor(cluster, log);
         await using var client = await cluster.ConnectAsync();
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var load = new LoadRunner(cluster, client, log, arguments.Rate, end.Token);
