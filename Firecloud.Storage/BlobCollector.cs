@@ -3,6 +3,7 @@
 // enables the copying only while there is too much garbage, and limits it to an amount that fits on the disk.
 using System.Globalization;
 using System.Numerics;
+using Firecloud.Protocol.Space;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -44,10 +45,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         bool isUrgent = false
     )
     {
-        // Garbage may grow to the size of the live values, at which point the oldest files contain little else. A disk with
-        // little free space tolerates less garbage, at the cost of more copying.
         var liveBytes = Math.Max(0, totalBytes - garbageBytes);
-        var toleratedBytes = isUrgent ? 0 : Math.Clamp(headroomBytes / 2, liveBytes / 20, liveBytes);
+        var toleratedBytes = isUrgent ? 0 : SpacePolicy.GetToleratedBlobGarbageBytes(liveBytes, headroomBytes);
         // On a small disk, the usual minimum would be enough to keep the store full.
         var minBytes = Math.Min(MinGarbageBytes, Math.Max(headroomBytes, totalBytes / 20));
         if (garbageBytes <= Math.Max(minBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))
@@ -65,14 +64,13 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
 
     /// <summary>Starts or stops the garbage collection.</summary>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
-    /// <param name="hasCaches">True if eviction causes frequent compactions, which leave many small files.</param>
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
-    public void Poll(long headroomBytes, bool hasCaches, bool isUrgent)
+    public void Poll(long headroomBytes, bool isUrgent)
     {
-        // Assuming the maximum size leaves more of a small disk to flushes.
-        var fileSizes = hasCaches
-            ? directory.GetBlobFileSizes()
-            : Enumerable.Repeat<long>(RocksTuning.BlobFileBytes, int.MaxValue);
+        // Assuming the maximum size leaves more of a full disk to flushes.
+        var fileSizes = directory.Space.IsFull
+            ? Enumerable.Repeat<long>(RocksTuning.BlobFileBytes, int.MaxValue)
+            : directory.GetBlobFileSizes();
         _garbageBytes = directory.GetNumericProperty("rocksdb.live-blob-file-garbage-size");
         var cutoff =
             _garbageBytes == 0
@@ -82,7 +80,7 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
                     fileSizes,
                     directory.GetNumericProperty("rocksdb.live-blob-file-size"),
                     _garbageBytes,
-                    hasCaches ? GetSpaceForCopies() : directory.Space.FreeBytes,
+                    GetSpaceForCopies(),
                     headroomBytes,
                     isCollecting: _ageCutoff > 0,
                     isUrgent

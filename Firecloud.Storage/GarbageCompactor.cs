@@ -1,6 +1,7 @@
 // RocksDB frees the space of a replaced record only when a compaction merges it with its successor, and it starts compactions
 // only when new data fills a level. Deletes and the rows that refer to large values are too small for that.
 using System.Diagnostics;
+using Firecloud.Protocol.Space;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -20,7 +21,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     // while a snapshot kept them alive.
     private const byte IncludeLastLevel = 3;
 
-    // While the disk is not full, a compaction and its pause last this many times as long as the compaction alone. The
+    // Unless space is low, a compaction and its pause last this many times as long as the compaction alone. The
     // estimate of the garbage includes much that RocksDB has already dropped, such as the versions of a hot key.
     private const int IntervalFactor = 5;
 
@@ -54,8 +55,7 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
 
     /// <summary>Starts a compaction if one is due.</summary>
     /// <param name="headroomBytes">The part of the free space that new values may use.</param>
-    /// <param name="hasCaches">True if eviction keeps the store nearly full, so that new values depend on compactions.</param>
-    public void Poll(long headroomBytes, bool hasCaches)
+    public void Poll(long headroomBytes)
     {
         var reclaimable = directory.Keys.ReplacedBeforeSnapshots ?? Replaced;
         var garbageBytes = reclaimable.Bytes - _compacted.Bytes;
@@ -70,12 +70,8 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
             _expectedBytes = 0;
             var isDue = _hasUncountedGarbage && !(_sinceCompaction?.Elapsed < RetryInterval);
             // Each compaction copies only the oldest blob files, so reclaiming randomly evicted values takes several compactions.
-            var blobBytes = hasCaches ? directory.Blobs.CollectableBytes : 0;
-            if (
-                isDue
-                || IsShortOfSpace(garbageBytes + blobBytes, headroomBytes, mayRest: !isFull && !hasCaches)
-                || FreesMoreThanItWrites(reclaimable)
-            )
+            var totalBytes = garbageBytes + directory.Blobs.CollectableBytes;
+            if (isDue || IsShortOfSpace(totalBytes, headroomBytes) || FreesMoreThanItWrites(reclaimable))
                 Start(reclaimable);
         }
         else if (isFull && garbageBytes >= Math.Max(MinGarbageBytes, _expectedBytes))
@@ -94,12 +90,14 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
         _compaction.Wait();
     }
 
-    // Automatic compactions keep the garbage well below a quarter of the data, so more headroom than that needs no help.
-    private bool IsShortOfSpace(long garbageBytes, long headroomBytes, bool mayRest)
+    private bool IsShortOfSpace(long garbageBytes, long headroomBytes)
     {
-        if (mayRest && _sinceCompaction?.Elapsed < IntervalFactor * _duration)
+        if (garbageBytes < MinGarbageBytes)
             return false;
-        return garbageBytes >= Math.Max(MinGarbageBytes, headroomBytes) && headroomBytes < directory.GetSize().SizeBytes / 4;
+        var sizeBytes = directory.GetSize().SizeBytes;
+        var mayRest = !SpacePolicy.IsLow(headroomBytes, sizeBytes + headroomBytes, isOnDisk: true);
+        var isResting = mayRest && _sinceCompaction?.Elapsed < IntervalFactor * _duration;
+        return !isResting && SpacePolicy.MustCompact(garbageBytes, headroomBytes, sizeBytes);
     }
 
     private bool FreesMoreThanItWrites(GarbageTotals reclaimable)

@@ -4,6 +4,7 @@
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Space;
 using Firecloud.Storage.Records;
 using RocksDbSharp;
 
@@ -64,7 +65,7 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
             var replacedBytes = directory.Compactor.Replaced.Bytes - snapshot.Replaced.Bytes;
             var mayRetainSpace =
                 replacedBytes >= directory.Compactor.MinGarbageBytes && headroomBytes <= snapshot.HeadroomBytes / 2;
-            if (mayRetainSpace && DiskSpaceStatus.MustRelease(replacedBytes, headroomBytes))
+            if (mayRetainSpace && SpacePolicy.MustRelease(replacedBytes, headroomBytes))
                 snapshot.Dispose();
         }
     }

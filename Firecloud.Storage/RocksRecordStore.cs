@@ -322,15 +322,13 @@ internal sealed class RocksRecordStore : IOpenStore
             HeadroomBytes = space.HeadroomBytes,
             Budget = budget,
         };
-        if (cacheMarginBytes > 0)
-            status = _directory.MeasurePendingChanges(status);
+        status = _directory.MeasurePendingChanges(status);
         // Even an exhausted store compacts, because only a compaction reclaims the space of deleted values.
         if (!budget.IsReadOnly)
         {
             var headroomBytes = Math.Max(0, status.SettledHeadroomBytes - cacheMarginBytes);
-            var hasCaches = cacheMarginBytes > 0;
-            _directory.Blobs.Poll(headroomBytes, hasCaches, isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
-            _directory.Compactor.Poll(headroomBytes, hasCaches);
+            _directory.Blobs.Poll(headroomBytes, isUrgent: budget.GetBytes(ReserveTier.Growth) == 0);
+            _directory.Compactor.Poll(headroomBytes);
         }
         return status with { ReclaimableBytes = _directory.Compactor.ReclaimableBytes };
     }

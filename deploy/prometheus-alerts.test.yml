@@ -29,6 +29,7 @@ tests:
       - { series: 'firecloud_store_free_bytes{instance="filling"}', values: 10000-100x30 }
       - { series: 'firecloud_store_free_bytes{instance="low"}', values: 99x60 }
       - { series: 'firecloud_store_capacity_bytes{instance="low"}', values: 1000x60 }
+      - { series: 'firecloud_store_low{instance="low"}', values: 1x60 }
       - { series: 'firecloud_operation_duration_seconds_count{job="firecloud"}', values: 0+1000x60 }
       - { series: 'firecloud_operation_duration_seconds_count{job="firecloud", error_type="DiskFull"}', values: 0+10x60 }
     promql_expr_test:

@@ -111,7 +111,7 @@ groups:
           summary: "The disk or in-memory store of {{ $labels.instance }} is full, so the node cannot store new values."
           description: "Delete keys or add capacity. Run 'firecloud doctor' for the usage and the remedy."
       - alert: FirecloudDiskSpaceLow
-        expr: firecloud_store_free_bytes / firecloud_store_capacity_bytes < 0.1
+        expr: firecloud_store_free_bytes / firecloud_store_capacity_bytes and firecloud_store_low == 1
         for: 15m
         labels: { severity: warning }
         annotations:

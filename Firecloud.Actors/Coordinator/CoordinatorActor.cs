@@ -20,7 +20,8 @@
 //   both      HandOverBatch                    coordinators          Claims and releases of shards.
 //   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
-//   receives  CachesFull                       replicas              The sender has no space left for caches.
+//   receives  CacheSpace, CachesFull           replicas              The sender is short of space for caches.
+//   both      RecentUse                        coordinators          The cache entries that clients have used.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
 //   sends     ShardsOwned                      NodeActor             The source of a node event.
@@ -64,7 +65,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
     private readonly LoadControl _load;
-    private readonly CacheAdmission _caches = new();
+    private readonly CacheExchange _caches = new();
     private readonly RequestAuthorizer _authorizer;
     private readonly CoordinatorTelemetry _telemetry;
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
@@ -90,7 +91,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var settings = node.Settings;
         _load = new LoadControl(Context.System, node.Contention);
         var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _load.Pacer };
-        var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
+        var proposer = settings.Proposer with { Caches = settings.Storage.Caches };
+        var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize)
         {
             TickMs = TickMs,
         };
@@ -146,8 +148,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RefreshRequest refresh:
                 _coordinator.OnRefresh(refresh);
                 break;
-            case CachesFull report:
-                _caches.OnReport(report, NowMs);
+            case CacheSpace report:
+                _coordinator.Caches.OnReport(report, NowMs);
                 break;
             case PromisedBallots promises:
                 _coordinator.OnPromises(promises.ByShard);
@@ -213,8 +215,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case HandOverBatch batch when HasSenderAddressOf(batch.From):
                 _coordinator.OnHandOvers(batch);
                 break;
+            case CacheSpace report:
+                _coordinator.Caches.OnReport(report, NowMs);
+                break;
             case CachesFull report:
-                _caches.OnReport(report, NowMs);
+                _coordinator.Caches.OnReport(new CacheSpace(report.From, FreeBytes: 0, IsFull: true), NowMs);
+                break;
+            case RecentUse report:
+                _node.Recency?.OnReport(report, NowMs);
                 break;
             case ActivityReport activity:
                 _node.Contention.OnReport(activity.PrincipalIds, _node.Time.MonotonicMs());
@@ -249,6 +257,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var admitted = _node.TestHooks is { } hooks ? hooks.FilterLocalRequest(pending) : pending;
         if (admitted is null)
             return;
+        if (admitted.Flow.IsUser)
+            _node.Recency?.OnRequest(admitted.Key, _lastActivityMs);
         var activity = _telemetry.Traces.OnSubmitting(admitted);
         _coordinator.Submit(admitted);
         _telemetry.Traces.OnSubmitted(admitted, activity);
@@ -271,6 +281,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             batch = hooks.FilterRequests(batch, out var replies);
             if (replies.Count > 0)
                 _replies.Send(gateway, new ReplyBatch(_node.Self, replies));
+        }
+        if (_node.Recency is { } recency && !caller.IsMember)
+        {
+            foreach (var request in batch.Requests.Where(request => request.ValidationError is null))
+                recency.OnRequest(request.Key, _lastActivityMs);
         }
         _telemetry.Traces.StartOwnerActivities(batch);
         _coordinator.OnRequests(batch, new ReplyTarget(gateway), caller.Requester);
@@ -334,7 +349,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnFlush()
     {
         _isFlushScheduled = false;
-        UpdateCacheAdmission();
         var output = _coordinator.Flush();
         foreach (var (members, request) in output.ToReplicas)
             SendToReplicas(members, request, output.DeltaRecipients);
@@ -353,14 +367,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         DecodeQueuedClientFrames();
     }
 
-    private void UpdateCacheAdmission()
+    private void PublishCellSpace()
     {
-        var caches = _node.Settings.Storage.Caches;
-        if (caches.IsEmpty)
-            return;
-        var mustRefuse = _caches.MustRefuse(_node.Configuration.Votes, _membershipView?.Usable ?? [], NowMs);
-        _coordinator.Proposer.Context.Reserve.FullCaches = mustRefuse ? caches : CacheKeys.None;
-        _node.Counters.RefusesCacheWrites = mustRefuse;
+        var caches = _coordinator.Caches;
+        var isEvictor = _membershipView is { } view && _caches.IsEvictor(_node, view, caches, NowMs);
+        _node.CellSpace = new CellSpace(_coordinator.GrowthBudgetBytes, isEvictor ? caches.FreeBytes : null, caches.RefusesWrites);
     }
 
     // The Flush message is queued behind all messages that are already in the mailbox, so output is batched under load.
@@ -444,7 +455,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.SetInstallingMembers(view.Installing);
         _coordinator.SetReachable(view.Usable, view.Suspected, view.Demoted, view.WarmingUp.Without(_node.Self));
         _coordinator.SetDiskFullMembers(view.Full, view.Budgets);
-        _node.Counters.GrowthBudgetBytes = _coordinator.GrowthBudgetBytes;
+        _caches.OnViewChanged(_node, view, NowMs);
+        PublishCellSpace();
         ReleaseStartupRequests();
     }
 
@@ -470,12 +482,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
-        _coordinator.Proposer.Context.Pages.OnTick(_node.Counters.IsPageCollectorBehind, now);
+        _coordinator.Proposer.Context.Pages.OnTick(_node.IsPageCollectorBehind, now);
         _telemetry.OnTick(_coordinator.Gateway, _coordinator.Proposer, now);
         _node.Load.OnTick();
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
-        var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests;
+        PublishCellSpace();
+        var isTransferring = _caches.OnTick(_node, now);
+        var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests && !isTransferring;
         if (isIdle)
             _ticker.IsBusy = false;
         if (_node.Contention.TakeReport(now) is { } principalIds)

@@ -84,7 +84,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             VotesNeeded = configuration.Votes.Quorum,
             Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
             Store = _node.Counters.Store,
-            RefusesCacheWrites = _node.Counters.RefusesCacheWrites,
+            RefusesCacheWrites = _node.CellSpace.RefusesCacheWrites,
             Health = GetHealthStatus(),
             Members = [.. configuration.Votes.AllMembers.Select(member => GetMemberStatus(member, transport))],
             UsersChecksum = _node.Settings.Access.Users.Checksum,

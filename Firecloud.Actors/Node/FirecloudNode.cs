@@ -16,6 +16,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
@@ -136,6 +137,15 @@ public sealed class FirecloudNode : IExtension, IStore
 
     /// <inheritdoc cref="NodeContext.Limits"/>
     internal SizeLimits Limits => _context.Limits;
+
+    /// <inheritdoc cref="NodeContext.Space"/>
+    internal SpaceReport Space => _context.Space;
+
+    /// <inheritdoc cref="NodeContext.CellSpace"/>
+    internal CellSpace CellSpace => _context.CellSpace;
+
+    /// <inheritdoc cref="NodeContext.Recency"/>
+    internal RecencyTable? Recency => _context.Recency;
 
     /// <inheritdoc cref="NodeContext.Contention"/>
     internal Contention Contention => _context.Contention;

@@ -4,12 +4,14 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Space;
 using Firecloud.Storage;
+using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 
-/// <summary>Polls the free space of a replica's store, and reports when the store becomes full or has space again.</summary>
+/// <summary>Measures the space of a replica's store, and reports it to the node's actors and to the other members.</summary>
 internal sealed class DiskSpaceMonitor(
     Firecloud.Protocol.Replicas.Replica replica,
     IOpenStore store,
@@ -19,17 +21,11 @@ internal sealed class DiskSpaceMonitor(
 )
 {
     private const int CheckIntervalMs = 200;
-    private const int ChecksPerSizeUpdate = 10;
-    private const int ErrorLogIntervalMs = 60_000;
 
     private readonly IReadOnlyList<string> _movedAsideDirectories = getNode().Settings.Storage.GetMovedAsideDirectories();
+    private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
     private long _lastCheckMs;
-    private int _checkCount;
-    private long _capacityBytes;
-    private long _cacheMarginBytes;
     private long _backgroundErrors;
-    private long _nextErrorLogMs = long.MinValue;
-    private (long SizeBytes, long PendingCompactionBytes) _size;
 
     private NodeContext Node => getNode();
 
@@ -45,7 +41,9 @@ internal sealed class DiskSpaceMonitor(
         if (store is not MemoryRecordStore)
             return;
         var space = store.Poll();
-        if (space.IsFull != replica.DiskSpace.IsFull || IsFullForCaches(space) != IsFullForCaches(replica.DiskSpace))
+        var marginBytes = Node.Space.CacheMarginBytes;
+        var wasFullForCaches = SpacePolicy.IsFullForCaches(replica.DiskSpace, marginBytes);
+        if (space.IsFull != replica.DiskSpace.IsFull || SpacePolicy.IsFullForCaches(space, marginBytes) != wasFullForCaches)
             CheckAndReport();
     }
 
@@ -53,18 +51,12 @@ internal sealed class DiskSpaceMonitor(
     {
         _lastCheckMs = Node.Time.MonotonicMs();
         var storage = Node.Settings.Storage;
-        var diskSpace = store.Poll(_cacheMarginBytes);
+        var diskSpace = store.Poll(Node.Space.CacheMarginBytes);
         var previous = replica.DiskSpace;
         replica.DiskSpace = diskSpace;
-        if (_checkCount++ % ChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
-        {
-            _size = store.GetSize();
-            _capacityBytes = storage.IsOnDisk
-                ? _size.SizeBytes + diskSpace.HeadroomBytes + diskSpace.CompactionOutputBytes
-                : storage.MemoryLimitBytes;
-            _cacheMarginBytes = storage.GetCacheMarginBytes(_capacityBytes);
-            CheckBackgroundErrors();
-        }
+        var (sizeBytes, pendingCompactionBytes) = store.GetSize();
+        Node.Space = CreateReport(diskSpace, sizeBytes);
+        CheckBackgroundErrors();
         var status = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
             storage.IsOnDisk ? storage.DataDirectory : null,
@@ -74,18 +66,15 @@ internal sealed class DiskSpaceMonitor(
         )
         {
             Exhausted = diskSpace.IsExhausted,
-            CapacityBytes = _capacityBytes,
-            SizeBytes = _size.SizeBytes,
-            PendingCompactionBytes = _size.PendingCompactionBytes,
+            CapacityBytes = Node.Space.CapacityBytes,
+            SizeBytes = sizeBytes,
+            PendingCompactionBytes = pendingCompactionBytes,
             BackgroundErrors = _backgroundErrors,
             MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
         };
         Node.Counters.Store = status;
-        Node.Counters.HeadroomBytes = diskSpace.HeadroomBytes;
-        Node.Counters.CacheSpace = new CacheSpace(
-            _capacityBytes - _cacheMarginBytes,
-            diskSpace.SettledHeadroomBytes + diskSpace.ReclaimableBytes - _cacheMarginBytes
-        );
+        if (status.DescribeLowSpace() is { } lowSpace && _warnings.Admit(224, _lastCheckMs) is not null)
+            log.Warning("F224 {Problem} {Remedy}", lowSpace, status.DescribeRemedy());
         if (diskSpace.IsFull != previous.IsFull || diskSpace.Budget != previous.Budget)
             onChanged(new DiskSpaceChanged(diskSpace.IsFull, diskSpace.Budget));
         if (diskSpace.IsFull != previous.IsFull)
@@ -99,21 +88,36 @@ internal sealed class DiskSpaceMonitor(
             );
     }
 
+    private SpaceReport CreateReport(DiskSpaceStatus disk, long sizeBytes)
+    {
+        var storage = Node.Settings.Storage;
+        var capacityBytes = storage.IsOnDisk
+            ? sizeBytes + disk.HeadroomBytes + disk.CompactionOutputBytes
+            : storage.MemoryLimitBytes;
+        var marginBytes = SpacePolicy.GetCacheMarginBytes(capacityBytes, storage.IsOnDisk, storage.StoreOptions.WriteBufferBytes);
+        return new SpaceReport(disk, sizeBytes, capacityBytes, storage.Caches.IsEmpty ? 0 : marginBytes)
+        {
+            IsOnDisk = storage.IsOnDisk,
+            Records = store.Count,
+            GarbagePages = store.Pages.Garbage,
+        };
+    }
+
     private void CheckAndReport()
     {
         Check();
-        if (!IsFullForCaches(replica.DiskSpace))
+        var space = Node.Space;
+        var isFull = SpacePolicy.IsFullForCaches(space.Disk, space.CacheMarginBytes);
+        if (!isFull && !SpacePolicy.IsShortOfCacheSpace(space))
             return;
-        var report = new CachesFull(Node.Self);
+        var report = new CacheSpace(Node.Self, SpacePolicy.GetCacheFreeBytes(space), isFull);
         Node.Peers[Node.Self].Coordinator.Tell(report, ActorRefs.NoSender);
-        var frame = Node.EncodeToSend(report);
         foreach (var peer in Node.Others)
-            frame.TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
+        {
+            if (!Node.EncodeToSend(report).TrySendTo(peer.Coordinator, ActorRefs.NoSender, CacheSpace.FirstVersion) && isFull)
+                Node.EncodeToSend(new CachesFull(Node.Self)).TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
+        }
     }
-
-    // The output of a running compaction is temporary, so it may occupy most of the cache margin.
-    private bool IsFullForCaches(DiskSpaceStatus space) =>
-        space.HeadroomBytes + Math.Min(space.CompactionOutputBytes, _cacheMarginBytes * 3 / 4) < _cacheMarginBytes;
 
     private void LogFullChanged(StoreStatus status)
     {
@@ -132,9 +136,8 @@ internal sealed class DiskSpaceMonitor(
     {
         var previous = _backgroundErrors;
         _backgroundErrors = store.BackgroundErrors;
-        if (_backgroundErrors == previous || _lastCheckMs < _nextErrorLogMs)
+        if (_backgroundErrors == previous || _warnings.Admit(222, _lastCheckMs) is null)
             return;
-        _nextErrorLogMs = _lastCheckMs + ErrorLogIntervalMs;
         log.Warning(
             "F222 A flush or a compaction has failed (failures: {Count}). The file LOG in {Directory} states the cause.",
             _backgroundErrors,

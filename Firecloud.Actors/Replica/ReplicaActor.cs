@@ -138,6 +138,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             case ReplicaRequest local:
                 _replica.OnRequest(local);
+                RecordUse(local);
                 break;
             case Frame frame:
                 OnFrame(frame);
@@ -196,7 +197,22 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             _node.TryDecode(frame, out var message)
             && (_replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
         _reporter.CountFrame(message, isHandled);
+        if (message is ReplicaRequest request)
+            RecordUse(request);
         frame.Release();
+    }
+
+    // The report of another member could arrive after the evictor has found the new entry.
+    private void RecordUse(ReplicaRequest request)
+    {
+        if (_node.Recency is not { } recency)
+            return;
+        var nowMs = NowMs;
+        foreach (var item in request.Items)
+        {
+            if (item.Operation == ReplicaOperation.Accept)
+                recency.OnStored(item.Key, nowMs);
+        }
     }
 
     // The Flush message is queued behind all messages that are already in the mailbox, so concurrent writes share one sync.

@@ -11,6 +11,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
@@ -41,6 +42,12 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
         ActorRefs.Nobody
     );
 }
+
+/// <summary>The space of a node's cell, which the coordinator derives from the reports of the members.</summary>
+/// <param name="GrowthBudgetBytes">The bytes that remain for commits that do not shrink the data.</param>
+/// <param name="EvictorFreeBytes">The space for caches that a quorum has, or null unless this node must watch it and evict.</param>
+/// <param name="RefusesCacheWrites">True if cache writes are refused without waiting for an eviction.</param>
+internal sealed record CellSpace(long GrowthBudgetBytes, long? EvictorFreeBytes, bool RefusesCacheWrites);
 
 /// <summary>
 /// Holds the state that all actors of a node share and that outlives configuration changes. This type is thread-safe.
@@ -81,7 +88,15 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>A function that returns the control plane status, or null if the node does not run the control plane.</summary>
     public volatile Func<ControlPlaneStatus?>? GetControlPlaneStatus;
 
+    public volatile SpaceReport Space = SpaceReport.None;
+
+    public volatile CellSpace CellSpace = new(long.MaxValue, null, false);
+
+    public volatile bool IsPageCollectorBehind;
+
     public NodeCounters Counters { get; } = new();
+
+    public required RecencyTable? Recency { get; init; }
 
     public required LoadMonitor Load { get; init; }
 
@@ -153,6 +168,7 @@ internal sealed class NodeContext
             {
                 DeclaredClusterId = settings.DeclaredClusterId,
                 Load = new LoadMonitor(settings.SlowLogThreshold, time),
+                Recency = settings.Storage.Caches.IsEmpty ? null : new RecencyTable(settings.Storage.Caches),
             }
         ) { }
 
@@ -207,6 +223,30 @@ internal sealed class NodeContext
     }
 
     public NodeCounters Counters => _shared.Counters;
+
+    /// <summary>Gets or sets the latest measurement of the local store, which the replica publishes.</summary>
+    public SpaceReport Space
+    {
+        get => _shared.Space;
+        set => _shared.Space = value;
+    }
+
+    /// <inheritdoc cref="Runtime.CellSpace" path="/summary"/>
+    public CellSpace CellSpace
+    {
+        get => _shared.CellSpace;
+        set => _shared.CellSpace = value;
+    }
+
+    /// <summary>Gets or sets a value indicating whether garbage collection is so far behind that page writes must wait.</summary>
+    public bool IsPageCollectorBehind
+    {
+        get => _shared.IsPageCollectorBehind;
+        set => _shared.IsPageCollectorBehind = value;
+    }
+
+    /// <summary>Gets the times at which cache entries were last used, or null if the node has no caches.</summary>
+    public RecencyTable? Recency => _shared.Recency;
 
     /// <inheritdoc cref="LoadMonitor"/>
     public LoadMonitor Load => _shared.Load;

@@ -3,14 +3,9 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Actors.Runtime;
 
-/// <summary>The space in a store, excluding the margin that caches must leave free for other keys.</summary>
-/// <param name="CapacityBytes">The used and the free space.</param>
-/// <param name="FreeBytes">The free space, including the garbage that the store will reclaim. It can be negative.</param>
-internal sealed record CacheSpace(long CapacityBytes, long FreeBytes);
-
 /// <summary>
 /// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
-/// outdated values.
+/// outdated values. Only the status and the metrics may read them.
 /// </summary>
 internal sealed class NodeCounters
 {
@@ -92,11 +87,6 @@ internal sealed class NodeCounters
     /// <summary>Gets how long this node has been postponing B-tree page garbage collection, in milliseconds.</summary>
     public long GarbagePostponedMs { get; internal set; }
 
-    /// <summary>
-    /// Gets a value indicating whether garbage collection is so far behind that B-tree page writes must be throttled.
-    /// </summary>
-    public bool IsPageCollectorBehind { get; internal set; }
-
     /// <summary>Gets the number of B-tree pages that the local coordinator has written.</summary>
     public long PagesWritten { get; internal set; }
 
@@ -149,15 +139,6 @@ internal sealed class NodeCounters
     /// <inheritdoc cref="Runtime.RefusedCommands"/>
     public RefusedCommands RefusedCommands { get; } = new();
 
-    /// <summary>Gets the number of bytes that can still be stored before the local store is full.</summary>
-    public long HeadroomBytes { get; internal set; } = long.MaxValue;
-
-    /// <inheritdoc cref="Runtime.CacheSpace"/>
-    public CacheSpace CacheSpace { get; internal set; } = new(0, 0);
-
-    /// <summary>Gets a value indicating whether too many members of the node's cell have no space left for caches.</summary>
-    public bool RefusesCacheWrites { get; internal set; }
-
     /// <summary>Gets the number of cache entries that this node has evicted.</summary>
     public long EvictedKeys { get; internal set; }
 
@@ -166,9 +147,6 @@ internal sealed class NodeCounters
 
     /// <summary>Gets the number of Redis connections that were rejected, which is updated about once per second.</summary>
     public long RejectedConnections { get; internal set; }
-
-    /// <summary>Gets the bytes that remain in the node's cell for commits that do not shrink the data.</summary>
-    public long GrowthBudgetBytes { get; internal set; } = long.MaxValue;
 
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }

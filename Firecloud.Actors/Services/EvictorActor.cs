@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Akka.Event;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Fairness;
@@ -6,36 +7,37 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Space;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 
 /// <summary>
-/// Deletes the cache entries that expire soonest while the caches leave too little space in the local store. Each delete is an
-/// ordinary request on the condition that the entry has not changed. See "Eviction" in docs/internals/protocol.md.
+/// Deletes the least recently used cache entries while the members with enough space form no quorum. Each delete is an ordinary
+/// request on the condition that the entry has not changed. See "Eviction" in docs/internals/protocol.md.
 /// </summary>
 internal sealed class EvictorActor : ReceiveActor, IWithTimers
 {
-    // The census, which estimates the total size of the caches, reads at most this many pages between two evictions.
-    private const int MaxCensusPages = 32;
+    // The first pass only measures, and all entries that the second one should evict may have been used in between.
+    private const int MaxEmptyPasses = 3;
 
-    // The minimum pause after a census. The pause grows with the number of keys that the census read.
-    private const int MinCensusRestMs = 1000;
-    private const int KeysPerMsOfRest = 10;
+    // The pause after that many passes without an eviction grows with the number of keys that a pass reads.
+    private const int KeysPerMsOfRest = 100;
 
     // Longer than the polling interval of DiskSpaceMonitor, so that each round sees the space that the previous one freed.
-    private static readonly TimeSpan RoundInterval = TimeSpan.FromMilliseconds(300);
+    private const int RoundIntervalMs = 300;
+    private const int LogIntervalMs = 60_000;
 
     private readonly Flow _flow = new("(evictor)", isUser: false);
+    private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly NodeContext _node;
     private readonly IActorRef _replica;
     private readonly IActorRef _coordinator;
-    private CacheScan _candidates;
-    private CacheScan? _census;
-    private long _nextCensusMs = long.MinValue;
+    private CacheScan _scan;
+    private long _nextLogMs = long.MinValue;
 
-    // The estimated size of the cache entries plus the space that is free for them.
-    private long _availableBytes;
+    // The estimated size of the cache entries plus the space that is free for them. Each pass measures it again.
+    private long _availableBytes = long.MaxValue;
 
     /// <param name="node">The context of the node.</param>
     /// <param name="replica">The node's replica actor.</param>
@@ -45,80 +47,54 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         _node = node;
         _replica = replica;
         _coordinator = coordinator;
-        _candidates = CreateScan();
-        ReceiveAsync<Tick>(_ => RunRoundAsync());
+        _scan = CreateScan();
+        ReceiveAsync<Tick>(async _ =>
+        {
+            var restMs = _node.CellSpace.EvictorFreeBytes is { } freeBytes ? await EvictAsync(freeBytes) : 0;
+            Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(RoundIntervalMs + restMs));
+        });
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    // Deleted data counts as free space even before the store has reclaimed it.
-    private long FreeBytes => _node.Counters.CacheSpace.FreeBytes + (_node.Counters.GarbagePages * CacheScan.PageBytes);
-
     protected override void PreStart() => Self.Tell(Tick.Instance, Self);
 
-    private CacheScan CreateScan() => new(_node.Settings.Storage.Caches, _node.Configuration.Shards);
+    private CacheScan CreateScan() => new(_node.Settings.Storage.Caches, _node.Recency!, _node.Configuration.Shards);
 
-    private async Task RunRoundAsync()
+    // Returns the additional pause before the next round, in milliseconds.
+    private async Task<long> EvictAsync(long freeBytes)
     {
-        var capacityBytes = _node.Counters.CacheSpace.CapacityBytes;
-        if (GetShortfallBytes(capacityBytes) > 0)
-        {
-            await ContinueCensusAsync();
-            await EvictAsync(GetShortfallBytes(Math.Min(_availableBytes, capacityBytes)));
-        }
-        Timers.StartSingleTimer(Tick.Instance, Tick.Instance, RoundInterval);
-    }
-
-    // A disk needs a third of the space for deleted data and compactions. Members that own no shards keep less space free, so
-    // that they evict only if their store is smaller than the owner's.
-    private long GetShortfallBytes(long availableBytes)
-    {
-        var targetBytes = availableBytes / (_node.Settings.Storage.IsOnDisk ? 3 : 5);
-        return (_node.Counters.ShardsOwned > 0 ? targetBytes : targetBytes * 2 / 3) - FreeBytes;
-    }
-
-    private async Task ContinueCensusAsync()
-    {
-        if (_node.Time.MonotonicMs() < _nextCensusMs)
-            return;
-        var census = _census ??= CreateScan();
-        for (var page = 0; page < MaxCensusPages && !census.IsAtEnd; page++)
-            await TryQueryAsync(census.MeasurePage);
-        _availableBytes = Math.Max(census.IsAtEnd ? 0 : _availableBytes, census.EstimatedBytes + FreeBytes);
-        if (!census.IsAtEnd)
-            return;
-        _census = null;
-        _nextCensusMs = _node.Time.MonotonicMs() + MinCensusRestMs + (census.ReadKeys / KeysPerMsOfRest);
-        _candidates = CreateScan(); // New entries can expire before those that the scan has reached.
-    }
-
-    private async Task EvictAsync(long bytes)
-    {
-        while (bytes > 0)
+        _availableBytes = Math.Max(_availableBytes, freeBytes);
+        var emptyPasses = 0;
+        while (SpacePolicy.GetEvictionBytes(_node.Space, _availableBytes, freeBytes) is > 0 and var wantedBytes)
         {
             List<EvictionCandidate> batch = [];
-            if (!await TryQueryAsync(store => batch = _candidates.TakeBatch(store, bytes)))
-                return;
-            bytes -= batch.Sum(entry => entry.Bytes);
-            var deleted = await DeleteAsync(batch);
-            _node.Counters.EvictedKeys += deleted;
-            // Most deletes fail if the quorum is lost or the local store is stale. In both cases, a local shortage of space does
-            // not justify evicting further entries.
-            if (2 * deleted < batch.Count)
+            var hasRead = await TryQueryAsync(store => batch = _scan.TakeBatch(store, wantedBytes));
+            // Most deletes fail if the quorum is lost or the local store is stale. The scan then starts over, because its next
+            // cutoff would select recent entries while older ones remain.
+            if (!hasRead || 2 * await DeleteAsync(batch) < batch.Count)
             {
-                _candidates = CreateScan();
-                return;
+                _scan = CreateScan();
+                return 0;
             }
-            if (_candidates.IsAtEnd)
-                return;
+            freeBytes += batch.Sum(entry => entry.Bytes);
+            emptyPasses = batch.Count > 0 ? 0 : emptyPasses;
+            if (!_scan.IsAtEnd)
+                continue;
+            _availableBytes = _scan.RetainedBytes + freeBytes;
+            if (++emptyPasses > MaxEmptyPasses)
+                return _scan.ReadKeys / KeysPerMsOfRest;
         }
+        return 0;
     }
 
     private async Task<int> DeleteAsync(List<EvictionCandidate> batch)
     {
+        if (batch.Count == 0)
+            return 0;
         var deletes = batch.ConvertAll(entry => new PendingCall(
             entry.Key,
-            Operation.CompareAndSet(entry.Version, null),
+            Operation.Evict(entry.Version),
             _node.Settings.RequestTimeoutMs
         )
         {
@@ -127,7 +103,14 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         });
         _coordinator.Tell(deletes, ActorRefs.NoSender);
         var results = await Task.WhenAll(deletes.Select(delete => delete.Task));
-        return results.Count(result => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied });
+        var count = results.Count(result => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied });
+        _node.Counters.EvictedKeys += count;
+        if (count > 0 && _node.Time.MonotonicMs() >= _nextLogMs)
+        {
+            _nextLogMs = _node.Time.MonotonicMs() + LogIntervalMs;
+            _log.Info("F223 This node is evicting cache entries to free space (total: {Count}).", _node.Counters.EvictedKeys);
+        }
+        return count;
     }
 
     // Returns false if the store has failed.

@@ -5,8 +5,8 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
@@ -45,11 +45,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     // The fixed cost of garbage-collecting one key, expressed as an equivalent number of page deletions.
     private const int PagesPerKey = 16;
 
-    private const int TypicalPageBytes = 4096;
     private const int CancellationTimeoutMs = 5000;
-
-    // Less garbage than this, or than a twentieth of a small store, is not worth the failure of a backup.
-    private const int MinCancellationBytes = 16 << 20;
 
     private readonly IActorRef _self = Context.Self;
     private readonly Flow _flow = new("(page collector)", isUser: false);
@@ -85,24 +81,13 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private long StoreBytes => node.Counters.Store?.SizeBytes ?? 0;
-
-    private long GarbageBytes =>
-        node.Counters.GarbagePages * Math.Max(TypicalPageBytes, StoreBytes / Math.Max(1, node.Counters.Records));
-
     // The space that remains for writers. One full member does not stop them.
     private long HeadroomBytes =>
         _areWritesRefused ? 0
         : _full.Contains(node.Self) ? long.MaxValue
-        : node.Counters.HeadroomBytes;
+        : node.Space.Disk.HeadroomBytes;
 
-    // True if all garbage must be collected now, even at a high cost.
-    private bool IsShortOfSpace => DiskSpaceStatus.MustRelease(GarbageBytes, HeadroomBytes);
-
-    // Eviction counts garbage pages as free space, so their collection must not wait for the next full scan.
-    private bool DelaysCaches => !node.Settings.Storage.Caches.IsEmpty && GarbageBytes > node.Counters.CacheSpace.FreeBytes / 8;
-
-    private bool MustCancelBackups => IsShortOfSpace && GarbageBytes >= Math.Min(MinCancellationBytes, StoreBytes / 20);
+    private bool IsShortOfSpace => SpacePolicy.MustReleasePages(node.Space, HeadroomBytes);
 
     protected override void PreStart()
     {
@@ -132,7 +117,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 Unhandled(message);
                 break;
         }
-        node.Counters.IsPageCollectorBehind =
+        node.IsPageCollectorBehind =
             _excessPages > MaxExcessPages
             || Math.Max(_frequentScan.LastRetainedPages, _fullScan.LastRetainedPages) > MaxRetainedPages;
         node.Counters.GarbagePostponedMs = _hasBackupEnded ? 0 : (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
@@ -142,11 +127,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         if (scan.IsRunning)
             return;
-        if (scan == _frequentScan && (IsShortOfSpace || DelaysCaches))
+        if (scan == _frequentScan && (IsShortOfSpace || SpacePolicy.DelaysCaches(node.Space)))
             Start(_fullScan);
         if (_backupShard is { } shard)
             CheckBackup(shard);
-        if (node.Counters.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
+        if (node.Space.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
             _postponedSinceMs = null;
         if (scan == _fullScan)
         {
@@ -155,7 +140,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             _deferred.Clear();
         }
         scan.IsRunning = true;
-        scan.Next = node.Counters.GarbagePages >= scan.MinGarbage ? [] : null;
+        scan.Next = node.Space.GarbagePages >= scan.MinGarbage ? [] : null;
         Continue(scan);
     }
 
@@ -241,7 +226,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
         // roots, so live pages are temporarily counted as garbage.
         var isServing = !_configuration.Placement.IsSuspended && _configuration.GetRole(shard) == ShardRole.Serving;
-        if (isServing && found.Backups is { } backups && MustCancelBackups)
+        if (isServing && found.Backups is { } backups && SpacePolicy.MustCancelBackups(node.Space, HeadroomBytes))
             CancelBackups(shard, backups);
         if (found.HasBackup || !isServing)
             Postpone(found.HasBackup ? shard : null);

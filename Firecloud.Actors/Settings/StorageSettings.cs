@@ -19,9 +19,6 @@ internal sealed class StorageSettings
     // A node needs about one processor to receive and to store this many bytes per second.
     private const long CompactionRatePerProcessor = 64 * MiB;
 
-    // The temporary space for the large values that one compaction copies on a nearly full disk.
-    private const long CompactionStepBytes = 32 * MiB;
-
     private const long MemoryBytesPerCompaction = 512 * MiB;
     private const int MaxParallelCompactions = 4;
 
@@ -104,16 +101,6 @@ internal sealed class StorageSettings
 
     /// <summary>Gets the options of the store, which apply if it is on disk.</summary>
     public RocksStoreOptions StoreOptions { get; }
-
-    /// <summary>
-    /// Returns the part of a store's capacity that caches must leave free for other keys, in bytes. This margin also absorbs the
-    /// writes that are in flight when the caches reach their limit and, on a disk, their flush and a compaction.
-    /// </summary>
-    public long GetCacheMarginBytes(long capacityBytes)
-    {
-        var inFlightBytes = IsOnDisk ? (2 * StoreOptions.WriteBufferBytes) + CompactionStepBytes : 8 * MiB;
-        return Caches.IsEmpty ? 0 : Math.Max(capacityBytes / 25, Math.Min(inFlightBytes, capacityBytes / 3));
-    }
 
     /// <summary>
     /// Returns the directories that hold corrupt stores of this node. The node moves a corrupt store aside instead of deleting

@@ -42,6 +42,9 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     /// <summary>Gets a value indicating whether a Deleted event was caused by an expiration.</summary>
     internal bool HasExpired { get; init; }
 
+    /// <summary>Gets a value indicating whether a Deleted event was caused by an eviction.</summary>
+    internal bool IsEvicted { get; init; }
+
     /// <summary>
     /// Gets the error message if this Gap event only warns that changes from some cells (replica groups) are delayed; otherwise
     /// null. The watch does not list the keys again after such an event. See <see cref="WatchOptions.ReportsPartialStalls"/>.

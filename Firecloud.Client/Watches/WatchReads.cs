@@ -26,6 +26,7 @@ internal static class WatchReads
             Chosen = state.Version,
             ExpiresAt = state.ExpiresAt,
             HasExpired = state.HasExpired,
+            Number = state.IsEvicted ? DedupEntry.Evicted : 0,
         };
         return CreateEvent(state.Key, result) with { Kind = state.Exists ? WatchEventKind.Set : WatchEventKind.Deleted };
     }
@@ -37,6 +38,7 @@ internal static class WatchReads
             {
                 Version = result.Chosen,
                 HasExpired = result.HasExpired,
+                IsEvicted = result.Number == DedupEntry.Evicted,
             };
 
     /// <summary>

@@ -29,7 +29,6 @@ internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long Req
 internal static class ClusterChecks
 {
     private const string VersionHint = " It may run an incompatible version, because another node has logged F111.";
-    private const long LowDiskBytes = 2L << 30;
     private const int PacketLossThresholdPercent = 5;
     private const long ClockSkewThresholdMs = 1000;
     private const long RecentRefusalMs = 60 * 60 * 1000;
@@ -288,15 +287,8 @@ internal static class ClusterChecks
                 "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
-        if (
-            status.Store is { Full: false, FreeBytes: >= 0 } store
-            && store.FreeBytes < (store.MemoryLimitBytes / 10 ?? Math.Max(store.CapacityBytes / 10, LowDiskBytes))
-        )
-            yield return new Finding(
-                node.Node,
-                $"{store.DescribeLocation()} is nearly full ({store.DescribeUsage()}).",
-                DescribeSpaceRemedy(status)
-            );
+        if (status.Store?.DescribeLowSpace() is { } lowSpace)
+            yield return new Finding(node.Node, lowSpace, DescribeSpaceRemedy(status));
         if (status.Store is { BackgroundErrors: > 0 and var errors })
             yield return new Finding(
                 node.Node,

@@ -136,7 +136,7 @@ public sealed class RespPushTests
         Assert.Equal("__keyspace@0__:user:7 set", await byPattern.Task.WaitAsync(TimeSpan.FromSeconds(20)));
         await redis.Database.KeyDeleteAsync("other");
         Assert.Equal("__keyevent@0__:del other", await byEvent.Task.WaitAsync(TimeSpan.FromSeconds(20)));
-        var unsupported = RedisChannel.Literal("__keyevent@0__:evicted");
+        var unsupported = RedisChannel.Literal("__keyevent@0__:lpush");
         await Assert.ThrowsAnyAsync<RedisException>(() => subscriber.SubscribeAsync(unsupported, (_, _) => { }));
     }
 

@@ -21,6 +21,8 @@ public sealed class EvictionTests : IAsyncLifetime
         firecloud.advanced.storage.reserve = 24 MiB
         """;
 
+    private static readonly string Page = new('v', ValueBytes);
+
     private readonly SmallDisks _disks = new();
     private InProcessCluster _cluster = null!;
 
@@ -86,6 +88,122 @@ public sealed class EvictionTests : IAsyncLifetime
         Assert.All(_cluster.RunningNodes, node => Assert.False(_cluster.Node(node).Counters.Store!.Full));
     }
 
+    [Fact]
+    public async Task Entries_that_any_node_has_read_survive_a_failover_and_the_return_of_the_master()
+    {
+        _cluster = await InProcessCluster.StartAsync(settings: Settings);
+        await _cluster.StartRespServerAsync(2);
+        await using var redis = await _cluster.ConnectAsync(2);
+        string[] sessions = [.. Enumerable.Range(0, 20).Select(i => $"cache:session:{i}")];
+        await redis.PipelineAsync([.. sessions.Select(key => (string[])["SET", key, "basket", "EX", "1200"])]);
+        var pages = 0;
+
+        await UseCacheAsync();
+        await _cluster.CrashAsync(0);
+        await UseCacheAsync();
+        _cluster.StartNode(0);
+        await _cluster.UntilAsync(0, status => status.State == "voting");
+        await Polling.UntilAsync(async () =>
+        {
+            await ReadSessionsAsync();
+            await WritePagesAsync(5);
+            return _cluster.Node(0).Counters.EvictedKeys > 50;
+        });
+
+        await ReadSessionsAsync();
+
+        async Task UseCacheAsync()
+        {
+            for (var round = 0; round < 30; round++)
+            {
+                await ReadSessionsAsync();
+                await WritePagesAsync(10);
+            }
+        }
+
+        async Task ReadSessionsAsync()
+        {
+            foreach (var key in sessions)
+                Assert.Contains("basket", await redis.ExecuteAsync("GET", key), StringComparison.Ordinal);
+        }
+
+        async Task WritePagesAsync(int count)
+        {
+            for (var i = 0; i < count; i++)
+                Assert.Equal("+OK", await redis.ExecuteAsync("SET", $"cache:{pages++}", Page, "EX", "3600"));
+        }
+    }
+
+    [Fact]
+    public async Task Restarted_member_learns_when_the_entries_were_used()
+    {
+        _cluster = await InProcessCluster.StartAsync(settings: Settings);
+        await _cluster.CrashAsync(0);
+        await _cluster.GetAsync(2, "cache:read");
+
+        _cluster.StartNode(0);
+
+        await Polling.UntilAsync(() => _cluster.Node(0).Recency!.GetLastUseMs(new Key("cache:read")) > long.MinValue);
+    }
+
+    [Fact]
+    public async Task Follower_that_is_short_of_space_evicts_nothing_until_a_quorum_needs_it()
+    {
+        _cluster = await InProcessCluster.StartAsync([1, 1, 1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
+        await _cluster.CrashAsync(2);
+        _cluster.StartNode(2, "firecloud.storage.memory-limit = 16 MiB");
+        await _cluster.UntilAsync(0, status => status.Members.All(member => member.Voting));
+        await using var client = await FirecloudClient.ConnectAsync([_cluster.GetEndpoint(0)]);
+
+        var count = 0;
+        while (!_cluster.Node(2).Counters.Store!.Full)
+            Assert.True(await TryCacheAsync(client, $"cache:{count++}"));
+        Assert.Equal(count, await client.KeysAsync(KeyRange.Prefix("cache:")).CountAsync());
+        Assert.All(_cluster.RunningNodes, node => Assert.Null(_cluster.Node(node).CellSpace.EvictorFreeBytes));
+
+        await _cluster.CrashAsync(1);
+
+        await Polling.UntilAsync(() => TryCacheAsync(client, "cache:last"));
+        await Polling.UntilAsync(() => _cluster.Node(2).Counters.EvictedKeys > 0);
+        Assert.NotNull(await client.GetAsync($"cache:{count - 50}"));
+    }
+
+    [Fact]
+    public async Task Pages_and_their_tags_wait_for_an_eviction_that_lags()
+    {
+        _cluster = await InProcessCluster.StartAsync([1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
+        await _cluster.StartRespServerAsync(0);
+
+        await Task.WhenAll(Enumerable.Range(0, 64).Select(async worker =>
+        {
+            await using var redis = await _cluster.ConnectAsync();
+            for (var i = 0; i < 50; i++)
+            {
+                var key = $"cache:{worker}:{i}";
+                Assert.Equal("+OK", await redis.ExecuteAsync("SETEX", key, "3600", Page));
+                Assert.Equal(":1", await redis.ExecuteAsync("ZADD", "cache:tag", "1", key));
+            }
+        }));
+    }
+
+    [Fact]
+    public async Task Eviction_is_visible_to_Redis_clients_of_every_node()
+    {
+        _cluster = await InProcessCluster.StartAsync(settings: Settings);
+        await _cluster.StartRespServerAsync(1);
+        await using var redis = await _cluster.ConnectAsync(1);
+        await using var subscriber = await _cluster.ConnectAsync(1);
+        await subscriber.ExecuteAsync("SUBSCRIBE", "__keyspace@0__:cache:first");
+        await redis.ExecuteAsync("SET", "cache:first", "v", "EX", "3600");
+        Assert.EndsWith("\"set\"]", await subscriber.ReadAsync(), StringComparison.Ordinal);
+
+        for (var i = 0; i < 400; i++)
+            await redis.ExecuteAsync("SET", $"cache:{i}", Page, "EX", "3600");
+
+        Assert.EndsWith("\"evicted\"]", await subscriber.ReadAsync(), StringComparison.Ordinal);
+        Assert.Contains($"maxmemory:{16 << 20}", await redis.ExecuteAsync("INFO", "memory"), StringComparison.Ordinal);
+    }
+
     private async Task OverfillAsync(bool onDisk)
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings, directory: onDisk ? _disks.Mount(4, 140) : null);
@@ -94,7 +212,7 @@ public sealed class EvictionTests : IAsyncLifetime
             new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMinutes(1) }
         );
         await _cluster.UntilAsync(1, status => status.Store is not null);
-        var entries = (int)(5 * _cluster.Node(1).Counters.CacheSpace.CapacityBytes / ValueBytes);
+        var entries = (int)(5 * _cluster.Node(1).Space.CapacityBytes / ValueBytes);
 
         for (var i = 0; i < entries; i++)
         {
@@ -112,7 +230,7 @@ public sealed class EvictionTests : IAsyncLifetime
         Assert.NotNull(await client.GetAsync($"cache:{entries - 1}"));
         Assert.Null(await client.GetAsync("cache:0"));
         var cachedBytes = (long)ValueBytes * await client.KeysAsync(KeyRange.Prefix("cache:")).CountAsync();
-        var capacityBytes = _cluster.Node(1).Counters.CacheSpace.CapacityBytes;
+        var capacityBytes = _cluster.Node(1).Space.CapacityBytes - _cluster.Node(1).Space.CacheMarginBytes;
         Assert.InRange(cachedBytes, capacityBytes / 2, 2 * capacityBytes);
     }
 

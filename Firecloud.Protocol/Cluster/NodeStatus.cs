@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Firecloud.Protocol.Space;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -103,6 +104,9 @@ internal sealed record StoreStatus(
     /// <summary>Gets a value indicating whether the reserve of a full disk is used up too.</summary>
     public bool Exhausted { get; init; }
 
+    /// <summary>Gets a value indicating whether the store has so little space left that the operator should act.</summary>
+    public bool Low => Full || (FreeBytes >= 0 && SpacePolicy.IsLow(FreeBytes, CapacityBytes, MemoryLimitBytes is null));
+
     /// <summary>Gets the size of the data at which new values are refused, in bytes.</summary>
     public long CapacityBytes { get; init; }
 
@@ -131,6 +135,9 @@ internal sealed record StoreStatus(
         MemoryLimitBytes is not { } limit ? $"{FreeBytes >> 20} MiB left for new values"
         : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
         : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
+
+    /// <summary>Returns a sentence that describes a store that is low on space but not full, or null for any other.</summary>
+    public string? DescribeLowSpace() => Low && !Full ? $"{DescribeLocation()} is nearly full ({DescribeUsage()})." : null;
 
     /// <summary>Returns the action that an operator should take if the store is short of space.</summary>
     public string DescribeRemedy() =>

@@ -13,6 +13,7 @@ using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators;
@@ -348,6 +349,9 @@ internal sealed class Coordinator
     /// <inheritdoc cref="Shards.ReserveGuard.GrowthBudgetBytes"/>
     public long GrowthBudgetBytes => _context.Reserve.GrowthBudgetBytes;
 
+    /// <inheritdoc cref="CacheAdmission"/>
+    public CacheAdmission Caches => _context.Caches;
+
     /// <summary>Sets the cluster time, which is used only for expirations.</summary>
     public void SetTime(ClusterTime time)
     {
@@ -421,6 +425,7 @@ internal sealed class Coordinator
     public CoordinatorOutput Flush()
     {
         var output = new CoordinatorOutput();
+        Caches.Update(_configuration.Votes, _view.Members, _context.NowMs);
         _admission.CompleteVerifications();
         // Held requests arrived before the waiting ones, so they start first. This also ends the hand-overs of a pause.
         Proposer.ResumeHeldRequests();

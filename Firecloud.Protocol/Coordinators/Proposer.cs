@@ -436,7 +436,7 @@ internal sealed class Proposer
             return ReplyStatus.NoQuorum;
         if (Calls.IsFull)
             return ReplyStatus.Busy;
-        return Context.Reserve.Excludes(request) ? ReplyStatus.DiskFull : null;
+        return Context.Reserve.GetRejectionReason(request);
     }
 
     private void OnQuorumLost()

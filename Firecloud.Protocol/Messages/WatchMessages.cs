@@ -123,6 +123,9 @@ internal readonly record struct WatchedState(Key Key, RecordVersion Version, boo
     /// <summary>Gets a value indicating whether the key has no value because its value expired.</summary>
     public bool HasExpired { get; init; }
 
+    /// <summary>Gets a value indicating whether the value was evicted. Only the node's own watchers learn this.</summary>
+    public bool IsEvicted { get; init; }
+
     /// <summary>Gets the approximate memory usage of this instance, including its key and value, in bytes.</summary>
     public long SizeInBytes => 200 + Key.Length + (Value?.Length ?? 0);
 }

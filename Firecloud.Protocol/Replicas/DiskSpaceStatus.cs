@@ -32,12 +32,4 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
 
     /// <summary>Gets the part of the reserve that writes may still use.</summary>
     public ReserveBudget Budget { get; init; } = ReserveBudget.Unlimited;
-
-    /// <summary>
-    /// Returns true if garbage must be released, even if a backup needs it. The margin leaves time to reclaim the space before
-    /// the store is full.
-    /// </summary>
-    /// <param name="garbageBytes">The size of the garbage.</param>
-    /// <param name="headroomBytes">The number of bytes that can still be stored before the store is full.</param>
-    public static bool MustRelease(long garbageBytes, long headroomBytes) => garbageBytes / 4 > headroomBytes;
 }

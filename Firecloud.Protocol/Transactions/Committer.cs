@@ -3,6 +3,7 @@
 // the leader commits and are committed afterwards, so all parts have the same outcome unless a cell fails.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 
 namespace Firecloud.Protocol.Transactions;
 
@@ -65,9 +66,9 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         foreach (var key in attempt.Keys.Where(key => key.HasChanges))
         {
             var value = key.Changes.Current.Value;
-            growthBytes += key.Changes.GrowthBytes + ReserveBudget.GetAddedOverheadBytes(key.Key, key.Read.Value, value);
+            growthBytes += key.Changes.GrowthBytes + SpacePolicy.GetAddedOverheadBytes(key.Key, key.Read.Value, value);
             writtenBytes +=
-                ReserveBudget.GetOverheadBytes(key.Key) + (key.Changes.ChangedTree?.InlineBytes ?? value?.Length ?? 0);
+                SpacePolicy.GetOverheadBytes(key.Key) + (key.Changes.ChangedTree?.InlineBytes ?? value?.Length ?? 0);
         }
         return growthBytes < 0 || writtenBytes <= budgetBytes;
     }

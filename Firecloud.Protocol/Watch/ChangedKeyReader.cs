@@ -214,6 +214,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         {
             ValueKind = result.ValueKind,
             HasExpired = result.HasExpired,
+            IsEvicted = result.Number == DedupEntry.Evicted,
         };
     }
 

@@ -307,6 +307,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.CachesFull);
                 writer.WriteMember(m.From);
                 break;
+            case CacheSpace m:
+                WriteHeader(MessageKind.CacheSpace);
+                NodeCodec.Write(writer, m);
+                break;
+            case RecentUse m:
+                WriteHeader(MessageKind.RecentUse);
+                NodeCodec.Write(writer, m);
+                break;
             case ActivityReport m:
                 WriteHeader(MessageKind.ActivityReport);
                 NodeCodec.Write(writer, m);
@@ -460,6 +468,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
             MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),
             MessageKind.CachesFull => new CachesFull(reader.ReadMember()),
+            MessageKind.CacheSpace => NodeCodec.ReadCacheSpace(ref reader),
+            MessageKind.RecentUse => NodeCodec.ReadRecentUse(ref reader),
             MessageKind.ActivityReport => NodeCodec.ReadActivityReport(ref reader),
             MessageKind.CellRangeRequest => RangeCodec.ReadCellRequest(ref reader),
             MessageKind.CellRangeResponse => RangeCodec.ReadCellResponse(ref reader),

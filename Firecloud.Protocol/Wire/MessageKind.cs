@@ -229,4 +229,10 @@ internal enum MessageKind : byte
 
     /// <summary>A report that a member has no space left for caches. See <see cref="Messages.CachesFull"/>.</summary>
     CachesFull = 64,
+
+    /// <summary>A report that a member has little space left for caches. See <see cref="Messages.CacheSpace"/>.</summary>
+    CacheSpace = 65,
+
+    /// <summary>A report of the use of cache entries. See <see cref="Messages.RecentUse"/>.</summary>
+    RecentUse = 66,
 }

@@ -229,6 +229,34 @@ internal static class NodeCodec
         return new ActivityReport(ids);
     }
 
+    public static void Write(ByteWriter writer, CacheSpace report)
+    {
+        writer.WriteMember(report.From);
+        writer.WriteSigned(report.FreeBytes);
+        writer.WriteByte(report.IsFull ? IsDiskFull : (byte)0);
+    }
+
+    public static CacheSpace ReadCacheSpace(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadSigned(), reader.ReadFlags(IsDiskFull) != 0);
+
+    public static void Write(ByteWriter writer, RecentUse report)
+    {
+        writer.WriteInt32(report.Buckets.Count);
+        foreach (var (index, ageMs) in report.Buckets)
+        {
+            writer.WriteInt32(index);
+            writer.WriteSigned(ageMs);
+        }
+    }
+
+    public static RecentUse ReadRecentUse(ref ByteReader reader)
+    {
+        var buckets = new (int, long)[reader.ReadCount(2)];
+        for (var i = 0; i < buckets.Length; i++)
+            buckets[i] = (reader.ReadInt32() % RecentUse.BucketCount, reader.ReadSigned());
+        return new RecentUse(buckets);
+    }
+
     public static void Write(ByteWriter writer, AdminReply reply)
     {
         var outcome = (reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (reply.IsRetryable ? IsRetryable : 0);

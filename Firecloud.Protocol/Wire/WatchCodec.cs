@@ -19,6 +19,7 @@ internal static class WatchCodec
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
     private const byte HasExpired = 8;
+    private const byte IsEvicted = 16;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -190,6 +191,7 @@ internal static class WatchCodec
                 | (state.ExpiresAt == 0 ? 0 : HasExpiry)
                 | (state.Exists ? Exists : 0)
                 | (state.HasExpired ? HasExpired : 0)
+                | (state.IsEvicted ? IsEvicted : 0)
         );
         writer.WriteVersion(state.Version);
         if (state.Value is not null)
@@ -201,13 +203,13 @@ internal static class WatchCodec
     private static WatchedState ReadState(ref ByteReader reader)
     {
         var key = reader.ReadKey();
-        var flags = reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | ValueKindBits.Mask);
+        var flags = reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | IsEvicted | ValueKindBits.Mask);
         var valueKind = ValueKindBits.ReadAfterFlags(ref reader, flags);
         var version = reader.ReadVersion();
         var allowedFlags =
             version.IsNone ? 0
-            : (flags & Exists) == 0 ? HasExpired
-            : ~HasExpired;
+            : (flags & Exists) == 0 ? HasExpired | IsEvicted
+            : ~(HasExpired | IsEvicted);
         if ((flags & ~allowedFlags) != 0)
             throw new MalformedBytesException(
                 $"A watch response has the state flags {flags}, which contradict each other or the absence of a version."
@@ -222,6 +224,7 @@ internal static class WatchCodec
         {
             ValueKind = valueKind,
             HasExpired = (flags & HasExpired) != 0,
+            IsEvicted = (flags & IsEvicted) != 0,
         };
     }
 

@@ -85,6 +85,9 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge("firecloud.store.full", "{node}", "1 if the store is too full to accept new values, otherwise 0.", s =>
             s.Store is { Full: true } ? 1 : 0
         );
+        AddGauge("firecloud.store.low", "{node}", "1 if the store is full or nearly full, otherwise 0.", s =>
+            s.Store is { Low: true } ? 1 : 0
+        );
         AddGauge("firecloud.store.size", "By", "The size of the stored data, in bytes.", s => s.Store?.SizeBytes ?? 0);
         AddGauge(
             "firecloud.store.pending_compaction",

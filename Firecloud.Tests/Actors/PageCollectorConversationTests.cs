@@ -27,7 +27,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     private readonly Queue<object> _messages = new();
     private readonly GroupHarness _tree = new(maxValueBytes: 512);
     private readonly TreeRoot _root;
-    private NodeCounters _counters = null!;
+    private NodeContext _node = null!;
     private ulong _sequence;
     private int _queries;
     private int _requests;
@@ -38,7 +38,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         var others = ActorOfAsTestActorRef<Recorder>(Props.Create(() => new Recorder(_messages)));
         Start<PageCollectorActor>(Master, node =>
         {
-            _counters = node.Counters;
+            _node = node;
             return Props.Create(() => new PageCollectorActor(node, others, others));
         });
         _tree.Run(CollectionOperation.EditList(list => list.Insert(0, Enumerable.Repeat(new byte[100], 600))));
@@ -80,7 +80,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         Run(seconds: 5);
         Assert.Equal(0, _requests);
 
-        _counters.HeadroomBytes = 100_000;
+        SetHeadroom(100_000);
         Run(seconds: 6);
 
         AssertOnlyTreeRemains();
@@ -92,7 +92,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     {
         AddGarbage(Key, 300);
         Write(Backups, RunningBackup.Encode([new RunningBackup(Guid.Empty, 1) { IsRestore = true }]));
-        _counters.HeadroomBytes = 0;
+        SetHeadroom(0);
 
         Run(seconds: 10);
 
@@ -105,11 +105,11 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         AddGarbage(Key, pages);
 
         Run(seconds: 2);
-        Assert.Equal((pages, isBehind), (Store.Pages.Garbage, _counters.IsPageCollectorBehind));
+        Assert.Equal((pages, isBehind), (Store.Pages.Garbage, _node.IsPageCollectorBehind));
         Run(seconds: 5);
 
         AssertOnlyTreeRemains();
-        Assert.False(_counters.IsPageCollectorBehind);
+        Assert.False(_node.IsPageCollectorBehind);
     }
 
     [Fact]
@@ -119,7 +119,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
             AddGarbage(new Key($"{i}"), 1);
 
         Run(seconds: 31);
-        Assert.Equal((3 * 4096, true), (_requests, _counters.IsPageCollectorBehind));
+        Assert.Equal((3 * 4096, true), (_requests, _node.IsPageCollectorBehind));
         Run(seconds: 5);
 
         AssertOnlyTreeRemains();
@@ -132,12 +132,12 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         Write(Backups, [1]);
 
         Run(seconds: 2);
-        Assert.Equal((0, true), (_requests, _counters.IsPageCollectorBehind));
+        Assert.Equal((0, true), (_requests, _node.IsPageCollectorBehind));
         Write(Backups, null);
         Run(seconds: 12);
 
         AssertOnlyTreeRemains();
-        Assert.False(_counters.IsPageCollectorBehind);
+        Assert.False(_node.IsPageCollectorBehind);
     }
 
     [Theory, InlineData(true), InlineData(false)]
@@ -151,14 +151,14 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
             Install(new(active.Configuration.WithPlacement(active.Configuration.Placement with { AwaitsRestore = true })));
 
         Run(seconds: 100);
-        Assert.Equal((0, false), (_requests, _counters.IsPageCollectorBehind));
-        Assert.InRange(_counters.GarbagePostponedMs, 95_000, 100_000);
+        Assert.Equal((0, false), (_requests, _node.IsPageCollectorBehind));
+        Assert.InRange(_node.Counters.GarbagePostponedMs, 95_000, 100_000);
         Write(Backups, null);
         Install(active);
         Run(seconds: 6);
 
         AssertOnlyTreeRemains();
-        Assert.Equal(0, _counters.GarbagePostponedMs);
+        Assert.Equal(0, _node.Counters.GarbagePostponedMs);
     }
 
     [Theory, InlineData("missing"), InlineData("invalid"), InlineData("shared")]
@@ -173,7 +173,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
 
         Run(seconds: 25);
         Assert.InRange(_requests, 3, 4);
-        Assert.NotEqual(0, _counters.GarbagePostponedMs);
+        Assert.NotEqual(0, _node.Counters.GarbagePostponedMs);
         Write(Key, [1]);
         Run(seconds: 10);
 
@@ -186,12 +186,12 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         AddGarbage(new Key("deleted"), 1);
         Write(Backups, [1]);
         Run(seconds: 35);
-        Assert.NotEqual(0, _counters.GarbagePostponedMs);
+        Assert.NotEqual(0, _node.Counters.GarbagePostponedMs);
 
         Write(Backups, null);
         Run(seconds: 2);
 
-        Assert.Equal(0, _counters.GarbagePostponedMs);
+        Assert.Equal(0, _node.Counters.GarbagePostponedMs);
     }
 
     [Theory, InlineData(0, true), InlineData(2, true), InlineData(0, false), InlineData(1, false), InlineData(2, false)]
@@ -240,8 +240,10 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
                 false
             )
         );
-        _counters.GarbagePages = Store.Pages.Garbage;
+        _node.Space = _node.Space with { GarbagePages = Store.Pages.Garbage };
     }
+
+    private void SetHeadroom(long bytes) => _node.Space = _node.Space with { Disk = new() { HeadroomBytes = bytes } };
 
     private void Run(int seconds)
     {

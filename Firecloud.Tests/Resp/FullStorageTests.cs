@@ -238,7 +238,7 @@ public sealed class FullStorageTests
     {
         await cluster.PutAsync(0, "ballast", new string('v', 850 << 10));
         await FillAsync(cluster, bytes: 2 << 20);
-        await Polling.UntilAsync(() => cluster.RunningNodes.All(node => cluster.Node(node).Counters.GrowthBudgetBytes == 0));
+        await Polling.UntilAsync(() => cluster.RunningNodes.All(node => cluster.Node(node).CellSpace.GrowthBudgetBytes == 0));
     }
 
     private static async Task FillAsync(InProcessCluster cluster, int bytes = 1 << 20)

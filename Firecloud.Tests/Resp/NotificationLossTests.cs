@@ -112,8 +112,8 @@ public sealed class NotificationLossTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("HELLO", "3", "AUTH", "bob", "sesame");
         var responses = await client.PipelineAsync(
-            ["SUBSCRIBE", "__keyevent@0__:evicted"],
-            ["PSUBSCRIBE", "__keyevent@*__:evicted"],
+            ["SUBSCRIBE", "__keyevent@0__:lpush"],
+            ["PSUBSCRIBE", "__keyevent@*__:lpush"],
             ["CLIENT", "TRACKING", "ON", "REDIRECT", "1"],
             ["SUBSCRIBE", "__keyspace@0__:ap"],
             ["PSUBSCRIBE", "__keyspace@0__:other:*"],

@@ -102,7 +102,7 @@ public sealed class PushTests
             byKey = await cluster.ConnectAsync(2);
         await ExpectAsync(writer, "SET a 1 EX 1000;SET b 1", "+OK", "+OK");
         await ExpectAsync(writer, "CONFIG SET notify-keyspace-events Egx", "+OK");
-        var refusal = await writer.ExecuteAsync("CONFIG", "SET", "notify-keyspace-events", "Ee");
+        var refusal = await writer.ExecuteAsync("CONFIG", "SET", "notify-keyspace-events", "El");
         Assert.StartsWith("-ERR CONFIG SET failed", refusal, StringComparison.Ordinal);
         await byEvent.ExecuteAsync("SUBSCRIBE", "__keyevent@0__:expired");
         await byKey.ExecuteAsync("PSUBSCRIBE", "__keyspace@0__:[ab]");

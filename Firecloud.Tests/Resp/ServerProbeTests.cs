@@ -40,9 +40,9 @@ public sealed class ServerProbeTests(ScriptServerFixture fixture)
     {
         var counters = new RespCounters();
         counters.CountCommands(500);
-        counters.Sample(uptimeMs: 1000);
+        counters.Sample(uptimeMs: 1000, usedBytes: 0);
         counters.CountCommands(60);
-        counters.Sample(uptimeMs: 3000);
+        counters.Sample(uptimeMs: 3000, usedBytes: 0);
         Assert.Equal(30, counters.CommandsPerSecond);
     }
 }

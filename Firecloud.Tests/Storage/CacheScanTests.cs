@@ -1,6 +1,7 @@
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Space;
 using Firecloud.Storage;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -10,12 +11,20 @@ namespace Firecloud.Tests.Storage;
 public sealed class CacheScanTests : IDisposable
 {
     private readonly MemoryRecordStore _store = new(shards: 1, members: 1) { AllowsBallotAbovePromise = true };
-    private readonly CacheScan _scan = new(new CacheKeys(["cache:"u8.ToArray()], [3]), shards: 1);
+    private readonly RecencyTable _recency;
+    private readonly CacheScan _scan;
+
+    public CacheScanTests()
+    {
+        var caches = new CacheKeys(["cache:"u8.ToArray()], [3]);
+        _recency = new RecencyTable(caches);
+        _scan = new CacheScan(caches, _recency, shards: 1);
+    }
 
     public void Dispose() => _store.Dispose();
 
     [Fact]
-    public void Batch_has_the_cache_entries_in_the_order_of_their_expiration()
+    public void Batch_has_only_the_cache_entries_that_expire()
     {
         Put("cache:late", expiresAt: 30);
         Put("\0db\03\0any", expiresAt: 20);
@@ -23,6 +32,7 @@ public sealed class CacheScanTests : IDisposable
         Put("session", expiresAt: 1);
         Put("\0db\02\0any", expiresAt: 1);
         Put("cache:permanent", expiresAt: 0);
+        Assert.Empty(RunPass());
 
         Assert.Equal(["\0db\01\0cache:early", "\0db\03\0any", "cache:late"], TakeBatch(long.MaxValue));
         Assert.True(_scan.IsAtEnd);
@@ -35,6 +45,7 @@ public sealed class CacheScanTests : IDisposable
         Put("cache:__MSFT_HCT__tag", expiresAt: 1);
         Put(Encoding.UTF8.GetString(LockNames.ToKey("\0db\03\0cache:lock"u8)), expiresAt: 1);
         Put("cache:/search?q=__MSFT_HCT__", expiresAt: 1, new byte[1000]);
+        Assert.Empty(RunPass());
 
         Assert.Equal(["cache:/search?q=__MSFT_HCT__"], TakeBatch(long.MaxValue));
     }
@@ -44,6 +55,7 @@ public sealed class CacheScanTests : IDisposable
     {
         Put("cache:a", expiresAt: 1);
         Put("cache:b", expiresAt: 2);
+        Assert.Empty(RunPass());
 
         Assert.Equal(["cache:a"], TakeBatch(wantedBytes: 1));
         Assert.False(_scan.IsAtEnd);
@@ -59,10 +71,45 @@ public sealed class CacheScanTests : IDisposable
             Put($"session:{i}", expiresAt: i + 1, new byte[10_000]);
         }
 
-        while (!_scan.IsAtEnd)
-            _scan.MeasurePage(_store);
+        RunPass();
 
-        Assert.InRange(_scan.EstimatedBytes, 10_000_000, 10_500_000);
+        Assert.InRange(_scan.RetainedBytes, 10_000_000, 10_500_000);
+    }
+
+    [Fact]
+    public void Each_pass_selects_about_the_least_recently_used_fifth_regardless_of_the_expiration()
+    {
+        for (var i = 0; i < 5000; i++)
+        {
+            Put($"cache:{i}", expiresAt: 5000 - i);
+            _recency.OnRequest(new Key($"cache:{i}"), nowMs: i);
+        }
+        Assert.Empty(RunPass());
+        _recency.OnRequest(new Key("cache:0"), nowMs: 5000);
+
+        var selected = RunPass().ConvertAll(key => int.Parse(key["cache:".Length..], null));
+
+        Assert.InRange(selected.Count, 900, 1100);
+        Assert.All(selected, number => Assert.InRange(number, 1, 1100));
+    }
+
+    [Fact]
+    public void Scan_gets_past_old_entries_that_cannot_be_evicted()
+    {
+        for (var i = 0; i < 100; i++)
+            Put($"cache:__MSFT_HCT__{i}", expiresAt: 1);
+        Put("cache:page", expiresAt: 1);
+        _recency.OnRequest(new Key("cache:page"), nowMs: 1);
+
+        Assert.Equal(["cache:page"], [.. RunPass(), .. RunPass(), .. RunPass()]);
+    }
+
+    private List<string> RunPass()
+    {
+        List<string> keys = [];
+        do keys.AddRange(TakeBatch(long.MaxValue));
+        while (!_scan.IsAtEnd);
+        return keys;
     }
 
     private string[] TakeBatch(long wantedBytes) =>

@@ -32,6 +32,8 @@ internal sealed class RandomMessages(Random random)
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
             MessageKind.CachesFull => new CachesFull(Member()),
+            MessageKind.CacheSpace => new CacheSpace(Member(), (long)NextUInt64(), NextBool()),
+            MessageKind.RecentUse => new RecentUse(RandomArray(() => (Shard(), (long)NextUInt64()))),
             MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool()),
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {

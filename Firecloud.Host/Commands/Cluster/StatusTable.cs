@@ -61,6 +61,10 @@ internal static class StatusTable
             var backlogs = Backlog.DescribeSignificant(status);
             if (backlogs.Length > 0)
                 AnsiConsole.WriteLine($"Backlog of {status.Address}: {string.Join("; ", backlogs)}.");
+            if (status.Store?.DescribeLowSpace() is { } lowSpace)
+                AnsiConsole.MarkupLineInterpolated($"[yellow]{status.Address}: {lowSpace}[/]");
+            if (status.Counters.GetValueOrDefault("evictedKeys") is > 0 and var evicted)
+                AnsiConsole.WriteLine($"Cache entries evicted by {status.Address}: {evicted}.");
         }
         if (members.Count == 0)
             return;

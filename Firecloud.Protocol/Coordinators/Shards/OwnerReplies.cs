@@ -151,7 +151,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             visibleVersion: record.VisibleVersion,
             value: SelectValue(record, isCurrent: true),
             valueKnown: true,
-            number: 0,
+            number: request.Operation.IsGet ? record.EvictionNumber : 0,
             expiry: ExpiryFor(request, record)
         );
 

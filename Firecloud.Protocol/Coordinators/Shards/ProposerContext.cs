@@ -4,6 +4,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 
@@ -53,6 +54,7 @@ internal sealed class ProposerContext
         LockWaits = new LockWaitTable(limits);
         DistributedLocks = new DistributedLockQueues(Outbox);
         Reserve = new ReserveGuard(this);
+        Caches = previous?.Caches ?? new CacheAdmission(limits.Caches);
         _shards = new ShardOwner?[configuration.Shards];
         Log = new CommitLog(this);
         HandOvers = new HandOverTracker(this);
@@ -132,6 +134,8 @@ internal sealed class ProposerContext
     public DistributedLockQueues DistributedLocks { get; }
 
     public ReserveGuard Reserve { get; }
+
+    public CacheAdmission Caches { get; }
 
     public HandOverTracker HandOvers { get; }
 

@@ -202,6 +202,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
             Value = newest.Value,
             ValueKind = newest.ValueKind,
             ValueKnown = true,
+            Number = newest.EvictionNumber,
             ExpiresAt = ReadOperation.Request.Operation.ReturnsExpiry ? newest.EffectiveExpiresAt : 0,
             LeaseMs = ReadOperation.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,
             HasExpired = ReadOperation.Request.Operation.ReturnsExpiry && newest.IsExpiryTombstone,

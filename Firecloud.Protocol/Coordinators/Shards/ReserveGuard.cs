@@ -3,6 +3,7 @@
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Space;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -25,9 +26,6 @@ internal sealed class ReserveGuard(ProposerContext context)
     /// <summary>Gets or sets the budget that each member last reported.</summary>
     public IReadOnlyList<ReserveBudget> Budgets { get; set; } = ReserveBudget.AllUnlimited;
 
-    /// <summary>Gets or sets the caches that have used up their space, which may not store more values.</summary>
-    public CacheKeys FullCaches { get; set; } = CacheKeys.None;
-
     /// <summary>Gets a value indicating whether writes need the reserve.</summary>
     public bool IsActive => !context.Reachability.DiskFullMembers.IsEmpty && !context.Reachability.HasDiskSpace;
 
@@ -38,10 +36,16 @@ internal sealed class ReserveGuard(ProposerContext context)
     public long GrowthBudgetBytes => IsActive ? GetBudgetBytes(ReserveTier.Growth) : long.MaxValue;
 
     /// <summary>
-    /// Returns true if a request is refused without reading its key. A retry never is, because an earlier attempt may have been
-    /// applied and the client needs that result.
+    /// Returns the status with which a request is rejected without reading its key, or null. A retry is never rejected, because
+    /// an earlier attempt may have been applied and the client needs that result.
     /// </summary>
-    public bool Excludes(Request request) => (IsActive || WritesFullCache(request)) && request.Attempt == 1 && AddsData(request);
+    public ReplyStatus? GetRejectionReason(Request request)
+    {
+        var isLimited = (IsActive || context.Caches.IsFull) && request.Attempt == 1 && AddsData(request);
+        return !isLimited ? null
+            : IsActive ? ReplyStatus.DiskFull
+            : context.Caches.Admit(request);
+    }
 
     /// <summary>Charges the write of a request to the budget.</summary>
     /// <param name="pending">The request.</param>
@@ -94,15 +98,6 @@ internal sealed class ReserveGuard(ProposerContext context)
         return Charge(bytes, growthBytes < 0 ? ReserveTier.Removal : ReserveTier.Growth, growthBytes);
     }
 
-    private bool WritesFullCache(Request request)
-    {
-        if (FullCaches.IsEmpty)
-            return false;
-        return request.DecodeCommit() is { } commit
-            ? commit.Writes.Any(write => write.Value is not null && FullCaches.Contains(write.Key.Span))
-            : FullCaches.Contains(PageKeys.GetCollectionKey(request.Key.Span));
-    }
-
     // Lock renewals and repeated invalidations count as removals, so that a flood of new locks cannot make held locks expire.
     private static ReserveTier SelectTier(Request request, byte[] value, long growthBytes)
     {
@@ -147,12 +142,12 @@ internal sealed class ReserveGuard(ProposerContext context)
         return clearsRecord ? 0 : GetRecordBytes(key, value);
     }
 
-    private static long GetRecordBytes(Key key, byte[]? value) => ReserveBudget.GetOverheadBytes(key) + (value?.Length ?? 0);
+    private static long GetRecordBytes(Key key, byte[]? value) => SpacePolicy.GetOverheadBytes(key) + (value?.Length ?? 0);
 
     private static long GetGrowthBytes(Key key, Record previous, ValueKind kind, byte[]? value) =>
         TreeRoot.GetDataBytes(kind, value)
         - TreeRoot.GetDataBytes(previous.ValueKind, previous.Value)
-        + ReserveBudget.GetAddedOverheadBytes(key, previous.Value, value);
+        + SpacePolicy.GetAddedOverheadBytes(key, previous.Value, value);
 
     private ReplyStatus? Charge(long bytes, ReserveTier tier, long growthBytes = 0)
     {

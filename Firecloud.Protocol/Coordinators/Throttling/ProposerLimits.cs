@@ -86,4 +86,7 @@ internal sealed record ProposerLimits(
     /// operations are queued and later sent as one batch.
     /// </summary>
     public int MaxBatches { get; init; } = 1;
+
+    /// <summary>Gets the keys whose writes wait for eviction.</summary>
+    public CacheKeys Caches { get; init; } = CacheKeys.None;
 }

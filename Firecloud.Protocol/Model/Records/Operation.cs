@@ -278,6 +278,12 @@ internal record Operation
             Value = value,
         };
 
+    /// <summary>Creates an operation that deletes a cache entry if it still has the given version.</summary>
+    public static Operation Evict(RecordVersion expected) => CompareAndSet(expected, null) with { FreesSpace = true };
+
+    /// <summary>Gets a value indicating whether <see cref="Evict"/> has created the operation.</summary>
+    public bool IsEviction => FreesSpace && Kind == OperationKind.CompareVersionAndSet && Value is null;
+
     /// <summary>Creates an operation that adds <paramref name="delta"/> to the integer value of a key.</summary>
     public static Operation Increment(long delta) => new() { Kind = OperationKind.Increment, Delta = delta };
 
@@ -341,7 +347,7 @@ internal record Operation
         }
     }
 
-    private Decision ReplaceValue() => Decision.Write(Value, 0, false) with { ValueKind = ValueKind };
+    private Decision ReplaceValue() => Decision.Write(Value, 0, false) with { ValueKind = ValueKind, Number = IsEviction ? DedupEntry.Evicted : 0 };
 
     /// <summary>Converts a relative expiration to an absolute time. The sum saturates instead of overflowing.</summary>
     internal long ResolveExpiry(long wallMs) =>

@@ -35,7 +35,11 @@ internal enum Outcome : byte
 /// <param name="Number">
 /// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
 /// </param>
-internal readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number);
+internal readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number)
+{
+    /// <summary>The numeric result of an eviction, and of a get that finds its tombstone.</summary>
+    public const long Evicted = -1;
+}
 
 /// <summary>
 /// The immutable stored state of a key, including its version, value, expiration and deduplication list. <see cref="None"/>
@@ -207,20 +211,10 @@ internal sealed class Record
     /// Gets a value indicating whether the record is a tombstone for an expired value. Only a delete adds a deduplication entry,
     /// so a tombstone is from an expiration if it has no entry and is too recent for the entry to have been evicted.
     /// </summary>
-    public bool IsExpiryTombstone
-    {
-        get
-        {
-            if (!IsTombstone || Modified <= DedupWatermark)
-                return false;
-            foreach (var entry in PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]))
-            {
-                if (entry.Version == Modified)
-                    return false;
-            }
-            return true;
-        }
-    }
+    public bool IsExpiryTombstone => IsTombstone && Modified > DedupWatermark && FindLastChange() is null;
+
+    /// <summary>Gets <see cref="DedupEntry.Evicted"/> if the record is the tombstone of an evicted value, and otherwise 0.</summary>
+    public long EvictionNumber => IsTombstone && FindLastChange()?.Number == DedupEntry.Evicted ? DedupEntry.Evicted : 0;
 
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
     public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
@@ -270,6 +264,16 @@ internal sealed class Record
 
     /// <summary>Returns a copy of this record with another encoding of its value.</summary>
     internal Record WithValue(byte[] value) => Copy(Version, value, ExpiresAt, PackedDedupList);
+
+    private DedupEntry? FindLastChange()
+    {
+        foreach (var entry in PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[PackedDedupList.Count]))
+        {
+            if (entry.Version == Modified)
+                return entry;
+        }
+        return null;
+    }
 
     private Record Copy(RecordVersion version, byte[]? value, long expiresAt, PackedDedupList dedupList) =>
         new()

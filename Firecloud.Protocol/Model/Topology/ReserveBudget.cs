@@ -34,12 +34,6 @@ internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
     // The tier limits are derived from TotalBytes minus ValueBytes, so coarser rounding would distort them.
     private const int SignificantBits = 6;
 
-    // An estimate of the size of a record and its index entries, without the key and the values.
-    private const int RecordOverheadBytes = 256;
-
-    // A key is stored in its record and in up to three indexes.
-    private const int KeyCopies = 4;
-
     /// <summary>Gets the budget of a store that is not full.</summary>
     public static ReserveBudget Unlimited { get; } = new(long.MaxValue, long.MaxValue);
 
@@ -56,13 +50,6 @@ internal readonly record struct ReserveBudget(long ValueBytes, long TotalBytes)
 
     /// <summary>Creates a budget with rounded sizes, so that it rarely changes.</summary>
     public static ReserveBudget RoundDown(long valueBytes, long totalBytes) => new(RoundDown(valueBytes), RoundDown(totalBytes));
-
-    /// <summary>Estimates the size of a key's record without its value.</summary>
-    public static long GetOverheadBytes(Key key) => RecordOverheadBytes + (KeyCopies * key.Length);
-
-    /// <summary>Returns the overhead that a write adds by creating a key, which is negative if it deletes the key.</summary>
-    public static long GetAddedOverheadBytes(Key key, byte[]? before, byte[]? after) =>
-        (after is null ? 0 : GetOverheadBytes(key)) - (before is null ? 0 : GetOverheadBytes(key));
 
     /// <summary>Returns the bytes that remain for the writes of a tier.</summary>
     public long GetBytes(ReserveTier tier) =>

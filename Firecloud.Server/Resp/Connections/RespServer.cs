@@ -417,7 +417,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     private void OnTimer()
     {
-        Counters.Sample(Time.MonotonicMs() - StartedMs);
+        Counters.Sample(Time.MonotonicMs() - StartedMs, Node.Space.UsedBytes);
         Node.Counters.RedisClients = ClientCount;
         Node.Counters.RejectedConnections = Counters.Rejected;
         CloseTimedOutConnections();

@@ -36,7 +36,7 @@ internal sealed class GroupExecutor(ServerContext server)
             AvailableMemory.GetFraction(BasePageCacheBytes * AvailableMemory.CacheScale, divisor: 32)
         ),
         Guesses = new(new ClockCache<Key, Record>(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256))),
-        GetGrowthBudgetBytes = () => server.Node.Counters.GrowthBudgetBytes,
+        GetGrowthBudgetBytes = () => server.Node.CellSpace.GrowthBudgetBytes,
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>

@@ -55,11 +55,11 @@ internal sealed class RespCounters
     public int BlockedClients => Volatile.Read(ref _blockedClients);
 
     /// <summary>Updates the rate and the peak. Only the server's timer calls this method.</summary>
-    public void Sample(long uptimeMs)
+    public void Sample(long uptimeMs, long usedBytes)
     {
         var commands = Commands;
         CommandsPerSecond = (commands - _sampledCommands) * 1000 / Math.Max(1, uptimeMs - _sampledMs);
-        PeakMemoryBytes = Math.Max(PeakMemoryBytes, GC.GetTotalMemory(false));
+        PeakMemoryBytes = Math.Max(PeakMemoryBytes, usedBytes);
         _sampledCommands = commands;
         _sampledMs = uptimeMs;
     }

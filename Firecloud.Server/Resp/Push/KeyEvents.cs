@@ -7,20 +7,22 @@ namespace Firecloud.Server.Resp.Push;
 internal static class KeyEvents
 {
     /// <summary>The value of the Redis parameter notify-keyspace-events that describes these events.</summary>
-    public const string Classes = "g$xKE";
+    public const string Classes = "g$xeKE";
 
-    private static readonly SearchValues<byte> SupportedClasses = SearchValues.Create("g$xKEA"u8);
+    private static readonly SearchValues<byte> SupportedClasses = SearchValues.Create("g$xeKEA"u8);
     private static readonly byte[] Set = [.. "set"u8];
     private static readonly byte[] Deleted = [.. "del"u8];
     private static readonly byte[] Expired = [.. "expired"u8];
+    private static readonly byte[] Evicted = [.. "evicted"u8];
 
     /// <summary>Gets the names of all events.</summary>
-    public static IReadOnlyList<byte[]> Names { get; } = [Set, Deleted, Expired];
+    public static IReadOnlyList<byte[]> Names { get; } = [Set, Deleted, Expired, Evicted];
 
     /// <summary>Returns the name of the event that reports a change of a key.</summary>
     public static byte[] GetName(in WatchEvent change) =>
         change.Kind == WatchEventKind.Set ? Set
         : change.HasExpired ? Expired
+        : change.IsEvicted ? Evicted
         : Deleted;
 
     /// <summary>

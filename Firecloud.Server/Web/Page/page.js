@@ -172,6 +172,7 @@ function buildNotes(routes) {
     if (s?.change) addNote("warn", `Membership change in progress: ${s.change}`);
     for (const n of nodes) {
         if (n.status?.store?.full) addNote("bad", `The disk of ${n.address} is full, so the node cannot store new values.`);
+        else if (n.status?.store?.low) addNote("warn", `The store of ${n.address} is nearly full.`);
         if (n.status?.store?.movedAsideDirectories?.length)
             addNote("warn", `${n.address} moved corrupt data aside to ${n.status.store.movedAsideDirectories.join(", ")}`);
     }
@@ -339,7 +340,9 @@ function showNodes() {
                 detailRow("Throttled writes", c.throttledWrites ? c.throttledWrites.toLocaleString("en") : null),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),
                 detailRow("Space left", s?.store && (s.store.freeBytes < 0 ? "unknown"
-                    : formatBytes(s.store.freeBytes) + (s.store.full ? ", full" : "")), s?.store?.full),
+                    : formatBytes(s.store.freeBytes) + (s.store.capacityBytes ? ` of ${formatBytes(s.store.capacityBytes)}` : "")
+                        + (s.store.full ? ", full" : "")), s?.store?.low),
+                detailRow("Evictions", c.evictedKeys ? c.evictedKeys.toLocaleString("en") : null),
                 detailRow("Uptime", s?.uptimeMs ? formatDuration(s.uptimeMs) : null)));
     }));
 }

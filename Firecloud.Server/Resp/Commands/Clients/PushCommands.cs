@@ -17,7 +17,7 @@ internal static class PushCommands
     private const string KeySpace = ChannelNames.KeySpace;
     private const string KeyEvent = ChannelNames.KeyEvent;
     private const string PubSubDifferences =
-        "The keyspace notifications __keyspace@DB__:KEY and __keyevent@DB__:EVENT exist for the events `set`, `del` and `expired`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
+        "The keyspace notifications __keyspace@DB__:KEY and __keyevent@DB__:EVENT exist for the events `set`, `del`, `expired` and `evicted`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
         + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection. "
         + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";

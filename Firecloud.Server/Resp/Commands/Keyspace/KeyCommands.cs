@@ -80,7 +80,7 @@ internal static class KeyCommands
             Since = "3.2.1",
             Keys = KeyPositions.All,
             Summary =
-                "Returns how many of the given keys exist, like EXISTS. It has no other effect, because eviction ignores the time of access.",
+                "Returns how many of the given keys exist, like EXISTS. Like any read, it delays their eviction.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
             Plan = CountExisting,

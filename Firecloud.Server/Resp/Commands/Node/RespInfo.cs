@@ -80,7 +80,10 @@ internal static class RespInfo
         name switch
         {
             "connected_clients" or "total_connections_received" => 1,
+            "used_memory_human" or "used_memory_peak_human" => "0.00M",
             "mem_clients_normal"
+            or "used_memory"
+            or "used_memory_peak"
             or "total_commands_processed"
             or "instantaneous_ops_per_sec"
             or "total_net_input_bytes"
@@ -211,13 +214,13 @@ internal static class RespInfo
 
     private static (string, object)[] GetMemoryFields(ServerContext server)
     {
-        var usedBytes = GC.GetTotalMemory(false);
+        var usedBytes = server.Node.Space.UsedBytes;
         return
         [
             .. GetSizeFields("used_memory", usedBytes),
             .. GetSizeFields("used_memory_rss", Environment.WorkingSet),
             .. GetSizeFields("used_memory_peak", Math.Max(usedBytes, server.Counters.PeakMemoryBytes)),
-            .. GetSizeFields("maxmemory", 0),
+            .. GetSizeFields("maxmemory", server.Node.Space.CapacityBytes),
             ("maxmemory_policy", "noeviction"),
             ("mem_clients_normal", server.Budget.Memory.Bytes),
             ("maxmemory_clients", server.Settings.MemoryBytes),

@@ -139,7 +139,7 @@ internal static class ServerCommands
         : KeyEvents.AreClassesSupported(pair[1]) ? null
         : RefuseConfigSet(
             pair[0],
-            $"The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
+            $"The events set, del, expired and evicted are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
         );
 
     private static CommandRefusal RefuseConfigSet(byte[] parameter, string advice) =>
@@ -173,7 +173,7 @@ internal static class ServerCommands
             ("appendonly", "yes"),
             ("databases", isCluster ? "1" : $"{DatabaseKeys.Count}"),
             ("maxclients", FormatNumber(server.MaxClients)),
-            ("maxmemory", "0"),
+            ("maxmemory", FormatNumber(server.Node.Space.CapacityBytes)),
             ("maxmemory-policy", "noeviction"),
             ("notify-keyspace-events", KeyEvents.Classes),
             ("port", FormatNumber(server.Settings.Listen!.Port)),
