@@ -244,15 +244,12 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         var settings = NodeSettings.From(user);
         SecuritySettings.ThrowIfMisplaced(user);
-        // A frame must hold the largest record, in addition to the rest of its batch.
-        var maxFrameBytes = Math.Max(4 << 20, settings.Limits.MaxCommitBytes + (2 << 20));
         var derived = ConfigurationFactory.ParseString(
             $$"""
             akka.remote.firecloud-udp {
               hostname = "{{settings.Address.Host}}"
               port = {{settings.Address.Port}}
               members = {{Hocon.List(settings.Configuration.Members)}}
-              advanced.maximum-frame-size = {{maxFrameBytes}}
             }
             akka.coordinated-shutdown.phases.{{NodeDrain.Phase}}.timeout = {{NodeDrain.TimeoutSeconds + 1}} s
             """

@@ -15,7 +15,9 @@ using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <param name="capacityBytes">The maximum number of bytes that may be queued or unacknowledged.</param>
+/// <param name="capacityBytes">
+/// The maximum number of bytes that may be queued or unacknowledged. While less than half is in use, a message of any size fits.
+/// </param>
 /// <param name="windowBytes">The maximum number of bytes in flight.</param>
 /// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>
 internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAccount? account = null)
@@ -75,7 +77,9 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     {
         if (_closed)
             return false;
-        if (Interlocked.Add(ref _queuedBytes, Cost(message)) > capacityBytes || account?.TryReserve(Cost(message)) == false)
+        var queuedBytes = Interlocked.Add(ref _queuedBytes, Cost(message));
+        var isFull = queuedBytes > capacityBytes && queuedBytes - Cost(message) >= capacityBytes / 2;
+        if (isFull || account?.TryReserve(Cost(message)) == false)
         {
             Interlocked.Add(ref _queuedBytes, -Cost(message));
             return false;

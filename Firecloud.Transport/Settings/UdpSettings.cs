@@ -254,7 +254,7 @@ internal sealed class UdpSettings
             SendWindowBytes = sendWindowBytes,
             ReceiveWindowBytes = 2 << 20,
             // The limit is generous, because rejecting a message only moves it to Akka's unbounded buffer.
-            QueueCapBytes = Math.Max(maxFrameBytes, AvailableMemory.GetFraction(64 << 20, divisor: 16)),
+            QueueCapBytes = AvailableMemory.GetFraction(64 << 20, divisor: 16),
             MaxMessageBytes = maxFrameBytes + FrameSlackBytes,
             MaxAssociations = 64, // Two nodes normally need two, and restarted associations temporarily need more.
             MaxProbeUs = advanced.ReadMicroseconds("max-probe-timeout", SessionSettings.MinProbeUs / 1_000, 10_000),

@@ -89,6 +89,15 @@ public class StreamTests
     }
 
     [Fact]
+    public void StreamSender_accepts_a_message_above_its_capacity_while_less_than_half_is_in_use()
+    {
+        var sender = new StreamSender(capacityBytes: 1_000, windowBytes: 100);
+        Assert.True(sender.TryWrite(new byte[100]));
+        Assert.True(sender.TryWrite(new byte[5_000]));
+        Assert.False(sender.TryWrite(new byte[1]));
+    }
+
+    [Fact]
     public void StreamSender_DropUnsent_keeps_the_first_message_and_any_partially_sent_message()
     {
         var sender = new StreamSender(capacityBytes: 1 << 20, windowBytes: 1 << 20);
