@@ -99,6 +99,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             Version = NodeContext.ProgramVersion,
             MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
             MaxValueBytes = _node.Settings.Limits.MaxValueBytes,
+            MaxTransactionBytes = _node.Settings.Limits.MaxCommitBytes,
+            CachesChecksum = _node.Settings.Storage.CachesChecksum,
             MemoryBytes = Environment.WorkingSet,
             ClockMs = _node.Time.UnixMs(),
             UptimeMs = _node.Time.MonotonicMs() - _startedMs,

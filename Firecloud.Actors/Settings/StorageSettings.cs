@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.IO.Hashing;
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
@@ -54,6 +55,8 @@ internal sealed class StorageSettings
                 $"must be less than the heap limit of {AvailableMemory.Bytes / MiB} MiB. Use 0, or give the process more memory."
             );
         Caches = ReadCaches(reader);
+        var cacheEntries = reader.ReadStrings("storage.caches").Distinct().Order(StringComparer.Ordinal);
+        CachesChecksum = Crc32.HashToUInt32(Encoding.UTF8.GetBytes(string.Join('\n', cacheEntries)));
         var writeBufferBytes = reader.ReadLongBytes("advanced.storage.write-buffer", MiB, 1 << 30);
         var reserveBytes = reader.ReadLongBytes("advanced.storage.reserve", 0, TiB);
         if (reserveBytes != 0 && reserveBytes < 3 * writeBufferBytes)
@@ -93,6 +96,9 @@ internal sealed class StorageSettings
 
     /// <summary>Gets the keys that may be evicted.</summary>
     public CacheKeys Caches { get; }
+
+    /// <summary>Gets a checksum that is equal on nodes with the same <see cref="Caches"/>.</summary>
+    public uint CachesChecksum { get; }
 
     /// <summary>
     /// Gets the absolute path of the node's data directory. If the configured path is a symbolic link, this is the link's target.

@@ -29,6 +29,8 @@ internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long Req
 internal static class ClusterChecks
 {
     private const string VersionHint = " It may run an incompatible version, because another node has logged F111.";
+    private const string LimitRemedy =
+        "The smallest limit applies. Set the same value on every node, and restart the changed nodes in turn.";
     private const int PacketLossThresholdPercent = 5;
     private const long ClockSkewThresholdMs = 1000;
     private const long RecentRefusalMs = 60 * 60 * 1000;
@@ -41,10 +43,17 @@ internal static class ClusterChecks
             .. FindFaults(nodes, cells),
             .. cells is null ? [] : CellChecks.FindRisks(cells),
             .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cell => FindCriticalZone([.. cell], cells?.Inventory ?? [])),
+            .. FindMismatches(responding, s => $"firecloud.limits.key = {s.MaxKeyBytes} B", LimitRemedy),
+            .. FindMismatches(responding, s => $"firecloud.limits.value = {s.MaxValueBytes} B", LimitRemedy),
             .. FindMismatches(
-                responding,
-                s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
-                "Set firecloud.limits to the same values as on the other nodes, and restart this node."
+                responding.Where(n => n.Status!.MaxTransactionBytes is not null),
+                s => $"firecloud.limits.transaction = {s.MaxTransactionBytes} B",
+                LimitRemedy
+            ),
+            .. FindMismatches(
+                responding.Where(n => n.Status!.CachesChecksum is not null),
+                s => $"caches with the checksum {s.CachesChecksum}",
+                "Set the same firecloud.storage.caches on every node, and restart the changed nodes in turn."
             ),
             .. FindMismatches(
                 responding,

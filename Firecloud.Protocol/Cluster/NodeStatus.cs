@@ -290,11 +290,17 @@ internal sealed record NodeStatus
     /// <summary>Gets the Firecloud version that the node runs.</summary>
     public string Version { get; init; } = "";
 
-    /// <summary>Gets the maximum key length in bytes. The limit must be the same on every node.</summary>
+    /// <summary>Gets the maximum key length in the node's settings, in bytes.</summary>
     public int MaxKeyBytes { get; init; }
 
-    /// <summary>Gets the maximum value length in bytes. The limit must be the same on every node.</summary>
+    /// <summary>Gets the maximum value length in the node's settings, in bytes.</summary>
     public int MaxValueBytes { get; init; }
+
+    /// <summary>Gets the maximum transaction size in the node's settings, in bytes, or null if the node is too old.</summary>
+    public long? MaxTransactionBytes { get; init; }
+
+    /// <summary>Gets a checksum of the node's <c>firecloud.storage.caches</c>, or null if the node is too old.</summary>
+    public uint? CachesChecksum { get; init; }
 
     /// <summary>Gets the memory usage of the node's process, in bytes.</summary>
     public long MemoryBytes { get; init; }

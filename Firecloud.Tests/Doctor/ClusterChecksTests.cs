@@ -26,6 +26,8 @@ public sealed class ClusterChecksTests
         Version = "1.0",
         MaxKeyBytes = 64,
         MaxValueBytes = 1024,
+        MaxTransactionBytes = 4096,
+        CachesChecksum = 1,
     };
 
     public static IEnumerable<object?[]> Problems { get; } =
@@ -34,12 +36,15 @@ public sealed class ClusterChecksTests
             { "The node does not respond to this command", null },
             { "The node belongs to a different cluster (cluster ID c2", Healthy with { Cluster = "c2" } },
             {
-                "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and",
+                "The node has firecloud.limits.value = 2048 B, but other nodes have firecloud.limits.value = 1024 B",
                 Healthy with
                 {
                     MaxValueBytes = 2048,
                 }
             },
+            { "The node has firecloud.limits.key = 65 B, but", Healthy with { MaxKeyBytes = 65 } },
+            { "The node has firecloud.limits.transaction = 9 B, but", Healthy with { MaxTransactionBytes = 9 } },
+            { "The node has caches with the checksum 2, but", Healthy with { CachesChecksum = 2 } },
             { "The node has version 2.0, but other nodes have version 1.0", Healthy with { Version = "2.0" } },
             {
                 "The node is not serving requests (reachable votes: 1, quorum: 2)",
@@ -122,6 +127,13 @@ public sealed class ClusterChecksTests
     [Fact]
     public void ClusterChecks_reports_no_findings_for_a_healthy_cluster() =>
         Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", Healthy)]));
+
+    [Fact]
+    public void ClusterChecks_ignores_the_settings_that_an_older_node_does_not_report()
+    {
+        var older = Healthy with { MaxTransactionBytes = null, CachesChecksum = null };
+        Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", older)]));
+    }
 
     [Fact]
     public void ClusterChecks_distinguishes_a_crashed_member_from_a_local_connectivity_problem()
