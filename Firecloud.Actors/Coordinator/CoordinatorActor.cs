@@ -125,6 +125,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void OnReceive(object message)
     {
         UpdateClocks(message);
+        _coordinator.Proposer.Context.MaxValueBytes = _node.Limits.MaxValueBytes;
         switch (message)
         {
             case PendingRequest pending:
@@ -237,7 +238,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnClientRequest(PendingRequest pending)
     {
         _telemetry.OnClientRequest(pending);
-        if (RequestValidation.ValidateLocal(pending, _node.Settings.Limits) is { } error)
+        if (RequestValidation.ValidateLocal(pending, _node.Limits) is { } error)
         {
             pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
             return;

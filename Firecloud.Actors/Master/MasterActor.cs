@@ -158,7 +158,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
         var version = UdpTransport.FindPeer(Context.System, Sender.Path.Address)?.Version ?? 0;
-        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Limits.ForVersion(version), isReady)
+        // If the members reported the smallest limits to each other, a limit could never rise again.
+        var limits = _node.IsMemberAddress(Sender.Path.Address) ? _node.Settings.Limits : _node.Limits;
+        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
         {
             ClusterId = _node.ClusterId,
             Rights = rights,

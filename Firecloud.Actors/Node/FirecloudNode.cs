@@ -136,7 +136,11 @@ public sealed class FirecloudNode : IExtension, IStore
     internal Member Address => Settings.Address;
 
     /// <inheritdoc cref="NodeContext.Limits"/>
-    internal SizeLimits Limits => _context.Limits;
+    internal SizeLimits Limits
+    {
+        get => _context.Limits;
+        set => _context.Limits = value;
+    }
 
     /// <inheritdoc cref="NodeContext.Space"/>
     internal SpaceReport Space => _context.Space;

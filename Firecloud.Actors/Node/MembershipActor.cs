@@ -49,8 +49,11 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly HealthMonitor _health;
     private readonly RedisListeners[] _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
 
-    // The protocol version of each member's latest session. A member that is down may return with that version.
-    private readonly byte[] _versions = [.. Enumerable.Repeat(byte.MaxValue, Votes.MaxMembers)];
+    // The size limits that each member last reported. A member that is down may return with those limits.
+    private readonly SizeLimits?[] _limits = new SizeLimits?[Votes.MaxMembers];
+
+    // The members that have reported their limits in their current session.
+    private MemberSet _limitsReported;
     private MemberProblems _problems;
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
@@ -205,7 +208,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         {
             _problems = _problems.With(member, HealthProblem.None);
             SetRedisListeners(member, RedisListeners.None);
-            SetVersion(member, byte.MaxValue);
+            SetLimits(member, null);
         }
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
@@ -292,6 +295,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void SendHeartbeat(int member)
     {
+        if (!_limitsReported.Contains(member))
+            _node.Peers[member].Master.Tell(_node.EncodeWithoutClusterId(new ConfigurationRequest()), Self);
         var heartbeat = _bootstrap.CreateHeartbeat() with { Revision = _node.Record.Revision, SentMs = NowMs };
         _node.Peers[member].Membership.Tell(_node.EncodeWithoutClusterId(heartbeat), Self);
         _reachability.OnRequestSent(member, NowMs);
@@ -338,8 +343,6 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _bootstrap.OnHeartbeatResponse(response);
         _problems = _problems.With(response.From, response.Problem);
         SetRedisListeners(response.From, response.RedisListeners);
-        if (UdpTransport.FindPeer(Context.System, _node.Peers[response.From].Membership.Path.Address) is { } peer)
-            SetVersion(response.From, peer.Version);
         _health.OnHeartbeatResponse(response.From, response.Delays, nowMs - response.HeartbeatSentMs);
         // The cluster time must include this member's clock before the member counts towards a quorum.
         _node.Clock.OnSample(response.From, response.WallMs, response.HeartbeatSentMs, nowMs);
@@ -348,10 +351,19 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
     }
 
-    private void SetVersion(int member, byte version)
+    // In another epoch, the sender may have taken this node for a client, and reported the limits of the cell instead of its own.
+    private void OnConfigurationReply(ConfigurationReply reply)
     {
-        _versions[member] = version;
-        _node.Limits = _node.Settings.Limits.ForVersion(_versions.Min());
+        var isSameEpoch = reply.Configuration.Epoch == _node.Configuration.Epoch;
+        if (isSameEpoch && _memberByAddress.TryGetValue(Sender.Path.Address, out var member))
+            SetLimits(member, reply.Limits);
+    }
+
+    private void SetLimits(int member, SizeLimits? limits)
+    {
+        _limits[member] = limits;
+        _limitsReported = limits is null ? _limitsReported.Without(member) : _limitsReported.With(member);
+        _node.Limits = _limits.OfType<SizeLimits>().Aggregate(_node.Settings.Limits, SizeLimits.Min);
     }
 
     private void SetRedisListeners(int member, RedisListeners listeners)
@@ -418,6 +430,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             case HeartbeatResponse response when response.From != _node.Self:
                 OnHeartbeatResponse(response);
                 break;
+            case ConfigurationReply reply:
+                OnConfigurationReply(reply);
+                break;
             default:
                 _node.Counters.CountBadFrame();
                 break;
@@ -454,6 +469,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         if (!_memberByAddress.TryGetValue(address, out var member) || member == _node.Self)
             return;
         _reachability.SetLinkState(member, reachable);
+        _limitsReported = _limitsReported.Without(member);
         // Repeat the heartbeat on the next tick. The heartbeat that is sent below may arrive before the peer's membership actor
         // has started.
         _lastHeartbeatMs = 0;

@@ -67,7 +67,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
     public ulong DeclaredClusterId;
 
-    /// <summary>The size limits that the oldest member supports, or null until the membership actor has set them.</summary>
+    /// <summary>The smallest size limits of the members, or null until the membership actor has set them.</summary>
     public volatile SizeLimits? Limits;
 
     /// <summary>True until the node has completed its warm-up requests.</summary>
@@ -213,9 +213,7 @@ internal sealed class NodeContext
     /// </summary>
     public ulong Boot { get; }
 
-    /// <summary>
-    /// Gets or sets the size limits that are in effect. They are lower than the settings while a member runs an older version.
-    /// </summary>
+    /// <summary>Gets or sets the size limits that are in effect, which are the smallest that any member has reported.</summary>
     public SizeLimits Limits
     {
         get => _shared.Limits ?? Settings.Limits;

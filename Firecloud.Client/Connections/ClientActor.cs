@@ -323,7 +323,15 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_links?.Home is not { } home)
             _seeds.Discover(_ => false, Self);
         else if (_links.Live.Contains(home) && (++_discoveryRounds % RoundsPerRediscovery == 0 || home.Serving.IsEmpty))
-            _seeds.Discover(node => home.Reachable.Any(m => home.Members[m].HasSameAddress(node)), Self);
+            Rediscover(home);
+    }
+
+    private void Rediscover(CellLink home)
+    {
+        _seeds.Discover(node => home.Reachable.Any(m => home.Members[m].HasSameAddress(node)), Self);
+        // A member's size limits also change when another member restarts, which this client may not notice.
+        if (!home.Serving.IsEmpty)
+            Send(home.Members[home.Serving.First()], new ConfigurationRequest());
     }
 
     private void SendPendingRequests(CellLinks links)

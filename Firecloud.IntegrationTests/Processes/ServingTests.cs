@@ -138,7 +138,10 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     {
         var longKey = await _cluster.RunAsync("put", new string('k', 1025), "v");
         Assert.Equal(
-            (3, "refused: The key has 1025 bytes, but the limit is 1024 (firecloud.limits.key).\n"),
+            (
+                3,
+                "refused: The key has 1025 bytes, but the limit is 1024 (firecloud.limits.key). Use a shorter key, or raise the limit on every node.\n"
+            ),
             (longKey.ExitCode, longKey.Errors)
         );
         var emptyKey = await _cluster.RunAsync("put", "", "v");

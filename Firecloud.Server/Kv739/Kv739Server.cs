@@ -106,7 +106,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var isAllowed =
                 AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed;
             var error = isAllowed
-                ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
+                ? _node.Limits.Validate(request.Key, request.Value.Length)
                 : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)

@@ -166,7 +166,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         if (Transaction.ValidateKeyCount(keys.Count) is { } refusal)
             throw ResultConverter.GetException(refusal, CancellationToken.None)!;
         var expected = TxnSize.Estimate(txn, keys, node.LargeValues);
-        expected.Validate(node.Settings.Limits);
+        expected.Validate(node.Limits);
         return expected with { ReadBytes = expected.ReadBytes + keys.Count * LargeValueSizes.MinBytes };
     }
 
@@ -175,7 +175,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     private async Task<TxnResult> RunAsync(HttpContext context, Txn txn, long bodyBytes, TxnSize reserved)
     {
         var account = RequestAccount.Of(context);
-        var limits = node.Settings.Limits;
+        var limits = node.Limits;
         var mayLock = AccessPolicy.Authorize(WebAccess.GetUser(context), AccessLevel.Write) == AccessDecision.Allowed;
         var maxReadBytes = reserved.ReadBytes;
         var reads = new TransactionReads(bytes => bytes <= maxReadBytes);

@@ -162,7 +162,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
 
     private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
     {
-        var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.LatestWallMs);
+        var decision = request.Operation.Decide(previous, context.MaxValueBytes, context.LatestWallMs);
         if (pending is { } restore && owner.TryRejectForSpace(restore, previous, decision))
             return;
         owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);

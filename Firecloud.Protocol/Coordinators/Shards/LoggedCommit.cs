@@ -31,7 +31,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Holds the keys and creates the writes, or else responds that nothing was written.</summary>
     public bool TryValidate(CommitLog log)
     {
-        var maxBytes = new SizeLimits(0, context.Limits.MaxValueBytes).MaxLoggedBytes;
+        var maxBytes = new SizeLimits(0, context.MaxValueBytes).MaxLoggedBytes;
         var outcome =
             _commit is not { Leader: null } || !TryHoldSlot() ? Outcome.NotMatched
             : !slotOwner.LogsCommits || !TryHoldKeys(log, _commit) ? Outcome.Conflict

@@ -30,6 +30,7 @@ internal sealed class ProposerContext
         Self = self;
         Boot = boot;
         Limits = limits;
+        MaxValueBytes = limits.MaxValueBytes;
         Rules = rules;
         Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4 * limits.CacheScale);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
@@ -70,6 +71,9 @@ internal sealed class ProposerContext
     public ulong Boot { get; }
 
     public ProposerLimits Limits { get; }
+
+    /// <summary>Gets or sets the current value of <see cref="ProposerLimits.MaxValueBytes"/>.</summary>
+    public int MaxValueBytes { get; set; }
 
     public Rules Rules { get; }
 

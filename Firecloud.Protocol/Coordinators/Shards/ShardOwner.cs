@@ -565,7 +565,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     private Decision Decide(Operation operation, Record effective) =>
-        operation.Decide(effective, context.Limits.MaxValueBytes, context.LatestWallMs);
+        operation.Decide(effective, context.MaxValueBytes, context.LatestWallMs);
 
     private long GetExpiryClockMs(KeyState state) =>
         context.Rules.Expiration.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);

@@ -14,6 +14,13 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
     public static long EstimateTransferMs(long bytes) => bytes / (8 << 10);
 
+    /// <summary>Returns the smaller value of each limit.</summary>
+    public static SizeLimits Min(SizeLimits left, SizeLimits right) =>
+        new(Math.Min(left.MaxKeyBytes, right.MaxKeyBytes), Math.Min(left.MaxValueBytes, right.MaxValueBytes))
+        {
+            MaxCommitBytes = Math.Min(left.MaxCommitBytes, right.MaxCommitBytes),
+        };
+
     /// <summary>Returns the limits that apply to a process with the given protocol version.</summary>
     public SizeLimits ForVersion(byte version) => version < LargeCommitsVersion ? this with { MaxCommitBytes = 0 } : this;
 
@@ -31,7 +38,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         if (DatabaseKeys.Contains(key))
             return DatabaseKeys.Error;
         if (key.Length > MaxKeyBytes)
-            return $"The key has {key.Length} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key).";
+            return $"The key has {key.Length} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter key, or raise the limit on every node.";
         return ValidateValue(valueLength);
     }
 
@@ -57,7 +64,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         if (DatabaseKeys.Contains(name))
             return DatabaseKeys.Error;
         if (nameLength > MaxKeyBytes)
-            return $"The lock name has {nameLength} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter name.";
+            return $"The lock name has {nameLength} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter name, or raise the limit on every node.";
         return ValidateValue(valueLength);
     }
 

@@ -221,7 +221,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         return SubmitOrRefuse(
             DatabaseKeys.ToKey(database ?? Database, key),
             operation,
-            Server.Node.Settings.Limits.Validate(key, valueBytes)
+            Server.Node.Limits.Validate(key, valueBytes)
         );
     }
 
@@ -236,7 +236,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         SubmitOrRefuse(
             DatabaseKeys.ToKey(database ?? Database, key),
             Operation.Delete(),
-            Server.Node.Settings.Limits.Validate(key, 0),
+            Server.Node.Limits.Validate(key, 0),
             createOperation
         );
 
@@ -246,7 +246,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     public RespRequest SubmitToLock(byte[] name, Operation operation)
     {
         var key = LockNames.ToKey(DatabaseKeys.ToKey(Database, name));
-        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateLock(name, operation.Value?.Length ?? 0));
+        return SubmitOrRefuse(key, operation, Server.Node.Limits.ValidateLock(name, operation.Value?.Length ?? 0));
     }
 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)

@@ -45,7 +45,7 @@ internal static class Responses
     /// Redis error.
     /// </summary>
     public static string ValueTooLong(CommandCall call) =>
-        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
+        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
 
     /// <summary>
     /// Returns the error for a read that stopped waiting for processor time, because it timed out or the client closed its side

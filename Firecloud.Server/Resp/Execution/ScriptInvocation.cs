@@ -51,7 +51,7 @@ internal sealed class ScriptInvocation : StoreCommand
         foreach (var key in KeyArguments)
         {
             // Skip invalid keys, because any command that uses one is refused anyway.
-            if (call.Server.Node.Settings.Limits.Validate(key, 0) is null && _declaredKeys.Add(call.ToKey(key)))
+            if (call.Server.Node.Limits.Validate(key, 0) is null && _declaredKeys.Add(call.ToKey(key)))
                 Declare(new KeyUse(call.ToKey(key), MayWrite, NeedsValue: true), 0);
         }
         foreach (var argument in Arguments)

@@ -33,7 +33,7 @@ internal sealed class StreamReadOptions
         byte[][] keys = [.. Enumerable.Range(0, arguments.Remaining / 2).Select(_ => arguments.Read())];
         Sources = Array.ConvertAll(keys, key => ReadSource(arguments, key));
         Error = arguments.Error;
-        var maxBytes = Math.Min(call.Server.Settings.MaxOutputBytes, call.Server.Node.Settings.Limits.MaxTreeReadBytes);
+        var maxBytes = Math.Min(call.Server.Settings.MaxOutputBytes, call.Server.Node.Limits.MaxTreeReadBytes);
         MaxBytesPerStream = maxBytes / SizeMargin / Math.Max(1, keys.Length);
     }
 

@@ -288,7 +288,7 @@ internal static class StringCommands
             return RespErrors.WrongArity(call.Spec.LowerName);
         foreach (var (key, value) in GetPairs(call))
         {
-            if (call.Server.Node.Settings.Limits.Validate(key, value.Length) is { } violation)
+            if (call.Server.Node.Limits.Validate(key, value.Length) is { } violation)
                 return $"ERR {call.Spec.Name}: {violation}";
         }
         return null;
