@@ -8,7 +8,7 @@ namespace Firecloud.Actors.Settings;
 
 /// <summary>
 /// Represents the TCP address on which a server listens. The format is <c>host:port</c>, or <c>*:port</c> for all local
-/// IPv4 addresses. An IPv6 host is enclosed in brackets, and <c>[::]:port</c> selects all local addresses of both families.
+/// IPv4 and IPv6 addresses. An IPv6 host is enclosed in brackets.
 /// </summary>
 internal sealed class ListenAddress
 {
@@ -55,8 +55,9 @@ internal sealed class ListenAddress
     /// <exception cref="ConfigurationException">The host name cannot be resolved.</exception>
     public async Task<IPEndPoint> ResolveAsync()
     {
+        // Kestrel binds IPv6Any in dual mode, which also accepts IPv4.
         if (_host == "*")
-            return new IPEndPoint(IPAddress.Any, Port);
+            return new IPEndPoint(Socket.OSSupportsIPv6 ? IPAddress.IPv6Any : IPAddress.Any, Port);
         try
         {
             var addresses = await HostNames.ResolveAsync(_host).ConfigureAwait(false);

@@ -30,17 +30,21 @@ public sealed class BindAddressTests
         Assert.DoesNotContain("disposed", node.Log, StringComparison.OrdinalIgnoreCase);
     }
 
-    [Fact]
-    public async Task Node_serves_at_its_bind_address()
+    [Theory]
+    [InlineData("127.0.0.1", "0")]
+    [InlineData("*", "1")]
+    public async Task Node_serves_at_its_bind_address_with_or_without_IPv6(string host, string disablesIpv6)
     {
         var port = FreePorts.Tcp(1)[0];
         _settings["AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME"] = "127.0.0.1";
-        _settings["FIRECLOUD__RESP__LISTEN"] = $"127.0.0.1:{port}";
+        _settings["FIRECLOUD__RESP__LISTEN"] = $"{host}:{port}";
+        _settings["DOTNET_SYSTEM_NET_DISABLEIPV6"] = disablesIpv6;
 
         await using var node = ServerProcess.Start(Command.Host("serve").WithEnvironment(_settings));
 
         await Polling.UntilAsync(() => !node.IsRunning || node.Log.Contains("Listening for Redis", StringComparison.Ordinal));
         await using var redis = await RespTestClient.ConnectAsync(port);
         Assert.Equal("+OK", await redis.ExecuteAsync("SET", "key", "value"));
+        Assert.DoesNotContain("[::]", node.Log, StringComparison.Ordinal);
     }
 }

@@ -77,6 +77,7 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     /// <summary>Runs a connection. This method is a Kestrel connection middleware.</summary>
     public async Task RunAsync(ConnectionContext context, ConnectionDelegate next)
     {
+        MappedAddresses.Unmap(context);
         var socket = context.Features.Get<IConnectionSocketFeature>()?.Socket;
         TcpProgress.EnableKeepAlive(socket, peerTimeoutMs / 2);
         var connection = new HttpConnection(context);

@@ -286,14 +286,17 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         );
     }
 
-    [Fact]
-    public async Task Protected_mode_rejects_a_remote_client_with_an_error_that_names_the_setting()
+    [Theory]
+    [InlineData("192.0.2.1")]
+    [InlineData("::ffff:192.0.2.1")]
+    [InlineData("2001:db8::1")]
+    public async Task Protected_mode_rejects_a_remote_client_with_an_error_that_names_the_setting(string address)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var (toServer, toClient) = (new Pipe(), new Pipe());
         await using var remoteClient = new DefaultConnectionContext
         {
-            RemoteEndPoint = new IPEndPoint(IPAddress.Parse("192.0.2.1"), 1234),
+            RemoteEndPoint = new IPEndPoint(IPAddress.Parse(address), 1234),
             Transport = new DuplexPipe(toServer.Reader, toClient.Writer),
         };
         await toServer.Writer.WriteAsync("PING\r\n"u8.ToArray());

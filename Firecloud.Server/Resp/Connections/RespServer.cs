@@ -248,6 +248,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     /// <param name="next">The next middleware in the pipeline.</param>
     public async Task HoldSlotAsync(ConnectionContext context, ConnectionDelegate next)
     {
+        MappedAddresses.Unmap(context);
         TcpProgress.EnableKeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
         var slot = Limiter.Acquire(context, Time.MonotonicMs(), out var evicted);
         CloseUnauthenticated(

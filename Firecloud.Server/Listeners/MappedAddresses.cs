@@ -1,0 +1,20 @@
+using System.Net;
+using Microsoft.AspNetCore.Connections;
+
+namespace Firecloud.Server.Listeners;
+
+/// <summary>Converts the IPv4-mapped addresses that a dual-mode socket reports, such as ::ffff:10.0.0.1, to IPv4.</summary>
+internal static class MappedAddresses
+{
+    /// <summary>Converts both endpoints of a new connection, before any rule or log uses them.</summary>
+    public static void Unmap(ConnectionContext context)
+    {
+        context.RemoteEndPoint = Unmap(context.RemoteEndPoint);
+        context.LocalEndPoint = Unmap(context.LocalEndPoint);
+    }
+
+    private static EndPoint? Unmap(EndPoint? endPoint) =>
+        endPoint is IPEndPoint { Address.IsIPv4MappedToIPv6: true } ip
+            ? new IPEndPoint(ip.Address.MapToIPv4(), ip.Port)
+            : endPoint;
+}
