@@ -112,6 +112,30 @@ public sealed class MultiKeyTransactionTests
         Assert.Equal([.. Enumerable.Repeat("+OK", 1000), "\"999\""], responses);
     }
 
+    // BullMQ adds a flow in one transaction, in which the script of each child names the same keys of the queue.
+    [Fact, Trait("Category", "Extended")]
+    public async Task Transaction_counts_a_repeated_key_once()
+    {
+        const string Add = "redis.call('HSET', KEYS[1] .. ARGV[1], 'data', ARGV[2]) return redis.call('LPUSH', KEYS[2], ARGV[1])";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        var keys = Keys(9);
+        var hash = (await client.ExecuteAsync("SCRIPT", "LOAD", Add)).Trim('"');
+        var data = new string('x', 1500);
+        await client.PipelineAsync([
+            ["WATCH", .. Enumerable.Repeat(keys[0], 8193)],
+            ["MULTI"],
+            .. Enumerable.Range(0, 8000).Select(i => (string[])["EVALSHA", hash, "9", .. keys, $":{i}", data]),
+        ]);
+        Assert.EndsWith(":8000]", await client.ExecuteAsync("EXEC"), StringComparison.Ordinal);
+
+        await client.PipelineAsync([
+            ["MULTI"],
+            .. Enumerable.Repeat<string[]>(["EXISTS", .. keys], 4000),
+        ]);
+        Assert.EndsWith(":1]", await client.ExecuteAsync("EXEC"), StringComparison.Ordinal);
+    }
+
     [Fact]
     public async Task Transaction_writes_nothing_when_it_exceeds_a_limit()
     {
@@ -129,10 +153,16 @@ public sealed class MultiKeyTransactionTests
         Assert.Matches("^-EXECABORT ", responses[^1]);
         responses = await client.PipelineAsync([
             ["MULTI"],
-            .. Enumerable.Repeat<string[]>(["MGET", .. keys], 5),
+            .. Enumerable.Range(0, 5).Select(i => (string[])["MGET", .. keys.Select(key => $"{i}:{key}")]),
             ["EXEC"],
         ]);
-        Assert.Matches("^-ERR .* 40960 key arguments, but the limit is 32768", responses[^2]);
+        Assert.Matches("^-ERR .* 40960 keys, but the limit is 8192", responses[^2]);
+        responses = await client.PipelineAsync([
+            ["MULTI"],
+            .. Enumerable.Repeat<string[]>(["MGET", .. keys], 10),
+            ["EXEC"],
+        ]);
+        Assert.Matches("^-ERR .*max-query-buffer", responses[^2]);
         Assert.Matches(
             "^-ERR MSET: The transaction writes 2400003 bytes",
             await client.ExecuteAsync(MSet(["a", "b", "c"], large))

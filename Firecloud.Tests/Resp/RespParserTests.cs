@@ -34,7 +34,7 @@ public sealed class RespParserTests
     [InlineData("*+1\r\n", "invalid multibulk length")]
     [InlineData("*\r\n", "invalid multibulk length")]
     [InlineData("*1\r\n$-1\r\n", "invalid bulk length")]
-    [InlineData("*1\r\n$1048577\r\n", "invalid bulk length")]
+    [InlineData("*1\r\n$536870913\r\n", "invalid bulk length")]
     [InlineData("*1\r\n$99999999999999999999\r\n", "invalid bulk length")]
     [InlineData("*1\r\n:1\r\n", "expected '$', got ':'")]
     [InlineData("*1\r\n\u0001\r\n", "expected '$', got '?'")]
@@ -66,19 +66,23 @@ public sealed class RespParserTests
     public void Parser_rejects_a_command_whose_total_size_exceeds_the_limit()
     {
         var half = $"${MaxBytes / 2}\r\n{new string('x', MaxBytes / 2)}\r\n";
-        var error = Parse(Encoding.Latin1.GetBytes("*2\r\n" + half + half), _ => 4096).Error;
-        Assert.Contains(
-            $"larger than {MaxBytes} bytes (firecloud.advanced.resp.max-query-buffer)",
-            error,
-            StringComparison.Ordinal
-        );
+        AssertSkipped("*2\r\n" + half + half);
+        AssertSkipped($"*1\r\n${MaxBytes + 1}\r\n{new string('x', MaxBytes + 1)}\r\n");
         // Each argument has a fixed overhead, so many empty arguments also exceed the limit.
-        var small = string.Concat(Enumerable.Repeat("$0\r\n\r\n", (MaxBytes / RespParser.ArgumentOverheadBytes) + 1));
-        Assert.Contains(
-            "max-query-buffer",
-            Parse(Encoding.Latin1.GetBytes($"*{RespParser.MaxArguments}\r\n{small}"), _ => 4096).Error,
-            StringComparison.Ordinal
-        );
+        const int Count = (MaxBytes / RespParser.ArgumentOverheadBytes) + 1;
+        AssertSkipped($"*{Count}\r\n" + string.Concat(Enumerable.Repeat("$0\r\n\r\n", Count)));
+
+        static void AssertSkipped(string command)
+        {
+            var parser = new RespParser(MaxBytes);
+            var input = new ReadOnlySequence<byte>(Encoding.Latin1.GetBytes(command + "PING\r\n"));
+            Assert.Equal(ParseStatus.Command, parser.TryRead(ref input, out _));
+            Assert.Matches($"the limit is {MaxBytes} .firecloud.advanced.resp.max-query-buffer", parser.Rejection);
+            Assert.Equal(0, parser.RetainedBytes);
+            Assert.Equal(ParseStatus.Command, parser.TryRead(ref input, out var next));
+            Assert.Equal("PING"u8.ToArray(), Assert.Single(next));
+            Assert.Null(parser.Rejection);
+        }
     }
 
     [Fact]

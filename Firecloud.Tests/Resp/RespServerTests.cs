@@ -25,9 +25,15 @@ public sealed class RespServerTests(ITestOutputHelper output)
         var read = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "GET", $"k{i}" })]);
         Assert.Equal(Enumerable.Range(0, 500).Select(i => $"\"{i}\""), read);
         Assert.Equal(
-            "-ERR MGET was called with 8193 keys, but the limit is 8192. Use fewer keys per command.",
+            "-ERR MGET was called with 8193 keys, but the limit is 8192. Split it into several commands.",
             await client.ExecuteAsync(["MGET", .. Enumerable.Range(0, 8193).Select(i => $"k{i}")])
         );
+        Assert.Equal(":8193", await client.ExecuteAsync(["EXISTS", .. Enumerable.Repeat("k0", 8193)]));
+        foreach (var count in (int[])[8193, 32_768])
+        {
+            var response = await client.ExecuteAsync(["DEL", .. Enumerable.Range(0, count).Select(i => $"k{i}")]);
+            Assert.Matches("^-ERR DEL .* the limit is .*'firecloud delete-prefix'", response);
+        }
         Assert.Contains(
             "the limit is 8192",
             await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 2 * 8193).Select(i => $"k{i}")]),
@@ -133,7 +139,11 @@ public sealed class RespServerTests(ITestOutputHelper output)
             await using var fourth = await cluster.ConnectAsync();
             Assert.Equal("-ERR max number of clients reached", await fourth.ReadAsync());
             Assert.Null(await fourth.ReadAsync());
-            await second.SendAsync(Encoding.ASCII.GetBytes("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048577\r\n"));
+            Assert.Matches(
+                "^-ERR The command has .* the limit is 1048576 .*max-query-buffer.*firecloud.limits.value",
+                await second.ExecuteAsync("SET", "k", new string('x', 1_048_577))
+            );
+            await second.SendAsync(Encoding.ASCII.GetBytes("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$536870913\r\n"));
             Assert.Equal("-ERR Protocol error: invalid bulk length", await second.ReadAsync());
             Assert.Null(await second.ReadAsync());
         }

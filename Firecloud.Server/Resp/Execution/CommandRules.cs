@@ -28,7 +28,7 @@ internal static class CommandRules
     {
         var subject = spec?.Name ?? "An unknown command";
         if (count > MaxArguments)
-            return $"ERR {subject} was called with {count} arguments, but the limit is {MaxArguments}. Split it into several commands.";
+            return $"ERR {subject} was called with {count} arguments, but the limit is {MaxArguments}. {GetRemedy(spec)}";
         return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
             ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
             : null;
@@ -62,13 +62,11 @@ internal static class CommandRules
             return wrongDatabase;
         // Scripts are exempt from this check, because they report too many keys with a different error.
         var hasMovableKeys = spec.Keys is { CountAt: > 0 } or { FindInOptions: not null } && !spec.RunsScript;
-        if (spec.Keys.Last >= 0 && !hasMovableKeys)
+        if (call.Count <= Transaction.MaxKeys || (spec.Keys.Last >= 0 && !hasMovableKeys))
             return null;
-        var keyCount = hasMovableKeys
-            ? spec.Keys.GetKeys(call.Arguments).Count()
-            : (call.Count + spec.Keys.Last - spec.Keys.First + spec.Keys.Step) / spec.Keys.Step;
+        var keyCount = spec.Keys.GetKeys(call.Arguments).Distinct(BytesComparer.Instance).Count();
         return keyCount > Transaction.MaxKeys
-            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. Use fewer keys per command."
+            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. {GetRemedy(spec)}"
             : null;
     }
 
@@ -84,6 +82,11 @@ internal static class CommandRules
                 or "SENTINEL"
                 or "FIRECLOUD.STATUS"
                 or "FIRECLOUD.NODES";
+
+    private static string GetRemedy(CommandSpec? spec) =>
+        spec?.Name is "DEL" or "UNLINK"
+            ? "Split it into several commands, or run 'firecloud delete-prefix' to delete all keys with a prefix."
+            : "Split it into several commands.";
 
     // Refuses key access after a failed SELECT, because some clients ignore that error and would use the wrong database.
     private static string? GetDatabaseError(CommandCall call) =>

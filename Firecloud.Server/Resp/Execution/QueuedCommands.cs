@@ -1,3 +1,6 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
@@ -5,12 +8,16 @@ internal sealed class QueuedCommands(IClientContext client)
 {
     private const string NotAllowed = "ERR Command not allowed inside a transaction.";
 
+    // The memory that EXEC needs for each key argument. A script only declares its keys, whereas other commands create requests.
+    private const int ScriptKeyBytes = 128;
+    private const int RequestBytes = 384;
+
     // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
     // flag, so the command is not audited until EXEC runs it.
     public static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];
-    private int _keyArguments;
+    private readonly HashSet<byte[]> _keys = new(BytesComparer.Instance);
     private long _bytes;
     private long _chargedBytes;
 
@@ -51,10 +58,16 @@ internal sealed class QueuedCommands(IClientContext client)
         var isForbidden = spec.GetPlan(call) is null || call.IsAdmin || spec.Group == "firecloud";
         if (isForbidden)
             return new CommandRefusal(spec.Name, NotAllowed, $"Send {spec.Name} outside MULTI.").Report(call);
-        // Limit the key arguments, because EXEC creates a request for each, which takes much more memory than the argument.
-        _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
-        if (_keyArguments > CommandRules.MaxArguments)
-            return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {CommandRules.MaxArguments}. Split it into smaller ones.";
+        if (IsRefused)
+            return null;
+        foreach (var key in spec.Keys.GetKeys(call.Arguments))
+        {
+            _keys.Add(key);
+            _bytes += spec.RunsScript ? ScriptKeyBytes : RequestBytes;
+        }
+        // Leave a smaller excess to EXEC, because many libraries show only its error.
+        if (_keys.Count > CommandRules.MaxArguments)
+            return $"ERR The transaction has {_keys.Count} keys, but the limit is {Transaction.MaxKeys}. Split it into smaller ones.";
         _bytes += call.GetSize();
         return _calls.Count >= CommandRules.MaxArguments
                 ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
@@ -69,6 +82,7 @@ internal sealed class QueuedCommands(IClientContext client)
     {
         IsRefused = true;
         _calls.Clear();
+        _keys.Clear();
         Release();
     }
 

@@ -26,13 +26,13 @@ internal sealed class WatchedKeys(IClientContext client)
     public void MarkFailed() => _failedCount++;
 
     /// <summary>
-    /// Watches the keys that the given requests will read. A key that is already watched keeps its original state.
+    /// Watches the distinct keys that the given requests will read. A key that is already watched keeps its original state.
     /// </summary>
     /// <returns>A delegate that records the state read for each key and writes the WATCH response.</returns>
     public ResponseWriter Add(RespRequest[] peeks)
     {
         _failedCount++;
-        var count = _keys.Count + peeks.Select(peek => peek.Key).Distinct().Count(key => !_keys.ContainsKey(key));
+        var count = _keys.Count + peeks.Count(peek => !_keys.ContainsKey(peek.Key));
         return writer =>
         {
             var error =

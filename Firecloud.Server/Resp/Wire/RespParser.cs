@@ -3,7 +3,7 @@
 //
 // Input can arrive in fragments of any size, and the result does not depend on how it is fragmented. Memory for an argument is
 // allocated only after its bytes have arrived, so a declared length alone cannot cause a large allocation. A command larger than
-// maxBytes is an error.
+// maxBytes is skipped and rejected.
 using System.Buffers;
 using System.Buffers.Text;
 
@@ -46,6 +46,7 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     /// <summary>The estimated memory overhead of one argument, in bytes.</summary>
     public const int ArgumentOverheadBytes = 32;
 
+    private const int MaxRedisBulkBytes = 512 << 20;
     private const int MaxFastPathArguments = 8;
     private const int MaxInternedNameBytes = 64;
     private const int MaxKeptArguments = 3;
@@ -271,14 +272,19 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
                 return false;
             if (line.IsEmpty || line[0] != '$')
                 return Fail($"expected '$', got '{(line.IsEmpty ? ' ' : Printable(line[0]))}'");
-            if (!RespNumber.TryParse(line[1..], out var length) || length < 0 || length > maxBytes)
+            if (!RespNumber.TryParse(line[1..], out var length) || length < 0 || length > Math.Max(maxBytes, MaxRedisBulkBytes))
                 return Fail("invalid bulk length");
             if (IsUnauthenticated && length > MaxUnauthenticatedBulkLength)
                 return Fail("unauthenticated bulk length");
-            if (_currentBytes + length + ArgumentOverheadBytes > maxBytes)
-                return Fail($"the command is larger than {maxBytes} bytes (firecloud.advanced.resp.max-query-buffer)");
             _currentBytes += length + ArgumentOverheadBytes;
             _bulkLength = (int)length;
+            if (!IsDiscarding && _currentBytes > maxBytes)
+            {
+                DiscardCommand(
+                    $"ERR The command has at least {_currentBytes} bytes, but the limit is {maxBytes} (firecloud.advanced.resp.max-query-buffer). "
+                        + "Split it into several commands, and keep each value within firecloud.limits.value."
+                );
+            }
             if (
                 !IsDiscarding
                 && (length > MaxLineLength || (_parsedCount == 1 && _argumentCount > MaxFastPathArguments))

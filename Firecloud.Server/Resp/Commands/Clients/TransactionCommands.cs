@@ -115,7 +115,8 @@ internal static class TransactionCommands
         var session = call.Session;
         if (session.Transaction is not null)
             return Fail("ERR WATCH inside MULTI is not allowed");
-        var peeks = call.Arguments[1..].Select(key => call.Submit(key, TransactionStep.WaitingPeek)).ToArray();
+        var keys = call.Arguments.Skip(1).Distinct(BytesComparer.Instance);
+        var peeks = keys.Select(key => call.Submit(key, TransactionStep.WaitingPeek)).ToArray();
         return (session.Watched ??= new WatchedKeys(call.Client)).Add(peeks);
     }
 
