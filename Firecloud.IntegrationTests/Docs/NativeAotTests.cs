@@ -18,9 +18,11 @@ public sealed class NativeAotTests(SharedCluster shared) : IClassFixture<SharedC
         var builder = WebApplication.CreateSlimBuilder(args);
         builder.Configuration.AddFirecloud();
         builder.Services.AddFirecloud().AddFirecloudCache().AddFirecloudLocks().AddFirecloudHybridCache();
+        builder.Services.AddFirecloudSessions().AddSession();
         builder.Services.AddDataProtection().PersistKeysToFirecloud();
         builder.Services.AddHealthChecks().AddFirecloud();
         var app = builder.Build();
+        app.UseSession();
         app.MapHealthChecks("/health");
         app.MapGet("/", async (IDistributedCache cache, HybridCache hybrid, IDistributedLockProvider locks) =>
         {

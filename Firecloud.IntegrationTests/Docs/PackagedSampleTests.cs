@@ -167,6 +167,8 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         using var browser = new HttpClient();
         Assert.Equal("Healthy", await browser.GetStringAsync($"{url}/health"));
         Assert.Equal("1", await browser.GetStringAsync($"{url}/visits"));
+        Assert.Equal("1", await browser.GetStringAsync($"{url}/basket"));
+        Assert.Equal("2", await browser.GetStringAsync($"{url}/basket"));
         Assert.Equal(await browser.GetStringAsync($"{url}/time"), await browser.GetStringAsync($"{url}/time"));
     }
 
@@ -237,6 +239,16 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         using var package = ZipFile.OpenRead(path);
         using var manifest = new StreamReader(package.GetEntry("Firecloud.Akka.Discovery.nuspec")!.Open());
         Assert.DoesNotContain("Ceen.Httpd", manifest.ReadToEnd(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Extensions_package_does_not_require_the_ASP_NET_Core_runtime()
+    {
+        using var package = ZipFile.OpenRead(Directory.GetFiles(samples.Packages, "Firecloud.Extensions.*.nupkg").Single());
+        using var reader = new StreamReader(package.GetEntry("Firecloud.Extensions.nuspec")!.Open());
+        var manifest = reader.ReadToEnd();
+        Assert.DoesNotContain("frameworkReference", manifest, StringComparison.Ordinal);
+        Assert.Contains("\"Microsoft.Extensions.Caching.Memory\"", manifest, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -156,7 +156,7 @@ internal static class HowTo
         builder.Services.AddDataProtection().SetApplicationName("shop").PersistKeysToFirecloud();
         // End of the code sample in data-protection.md.
         // Start of the code sample in sessions.md.
-        builder.Services.AddFirecloudCache();
+        builder.Services.AddFirecloudSessions();
         builder.Services.AddSession(o => o.IdleTimeout = TimeSpan.FromMinutes(20));
         var app = builder.Build();
         app.UseSession();

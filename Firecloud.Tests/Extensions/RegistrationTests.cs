@@ -169,6 +169,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
             () => services.AddKeyedFirecloud(""),
             () => services.AddFirecloudCache(null!),
             () => services.AddFirecloudHybridCache(""),
+            () => services.AddFirecloudSessions(""),
             () => services.AddDataProtection().PersistKeysToFirecloud(""),
             () => _builder.Configuration.AddFirecloud("a:1", prefix: null!),
             () => _builder.Configuration.AddFirecloud("a:1", startupTimeout: TimeSpan.FromSeconds(-1)),

@@ -23,6 +23,11 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     // factory's stale result is not stored.
     private static readonly Expiry MarkerExpiry = Expiry.After(TimeSpan.FromMinutes(5)) with { IsInvalidation = true };
 
+    public string Prefix => prefix;
+
+    /// <summary>Gets the prefix from which a missing entry is copied, and the expiration of the copy, or null.</summary>
+    public (string Prefix, Expiry Expiry)? Previous { get; init; }
+
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>
         (await ReadAsync(key, token).ConfigureAwait(false)).Value?.ToArray();
 
@@ -105,8 +110,12 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 
     public Task RefreshAsync(string key, CancellationToken token = default) => ReadAsync(key, token);
 
-    public async Task RemoveAsync(string key, CancellationToken token = default) =>
+    public async Task RemoveAsync(string key, CancellationToken token = default)
+    {
+        if (Previous is { } previous)
+            await WaitForWriteAsync(client.DeleteAsync(previous.Prefix + key, token), token).ConfigureAwait(false);
         await WaitForWriteAsync(client.DeleteAsync(GetKey(key), token), token).ConfigureAwait(false);
+    }
 
     public byte[]? Get(string key) => BlockingCaller.Run(() => GetAsync(key));
 
@@ -144,6 +153,7 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     public async Task<(ReadOnlyMemory<byte>? Value, EntryVersion Version)> ReadAsync(string key, CancellationToken token)
     {
         var entry = await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false);
+        entry ??= await CopyPreviousAsync(key, token).ConfigureAwait(false);
         if (entry is { Type: not EntryType.String })
             throw new InvalidDataException($"{prefix}{key} does not hold a string, so it was not written by this cache.");
         if (entry is null || entry.Value.Span is [RemovedTag])
@@ -160,6 +170,19 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
         // keep it stored. If the delete fails, the next read retries it.
         _ = await client.CompareAndDeleteAsync(GetKey(key), entry.Version, token).AsResult().ConfigureAwait(false);
         return (null, EntryVersion.None);
+    }
+
+    // Keeps the previous key, so that the application can be rolled back. If the copy fails, the next read retries it.
+    private async Task<Entry?> CopyPreviousAsync(string key, CancellationToken token)
+    {
+        if (Previous is not { } previous)
+            return null;
+        var entry = await client.GetAndRenewAsync(previous.Prefix + key, token).ConfigureAwait(false);
+        if (entry is not { Type: EntryType.String })
+            return null;
+        var copy = client.CompareAndSetAsync(GetKey(key), EntryVersion.None, entry.Value, previous.Expiry, token);
+        var result = await copy.AsResult().ConfigureAwait(false);
+        return result is Done<CompareAndSetResult> { Value: { Swapped: false, Current: { } newer } } ? newer : entry;
     }
 
     private bool IsExpired(ReadOnlySpan<byte> absoluteExpiration) =>

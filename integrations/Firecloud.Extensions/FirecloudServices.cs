@@ -2,13 +2,17 @@ using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Extensions;
 using Medallion.Threading;
+using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.DataProtection.KeyManagement;
+using Microsoft.AspNetCore.Session;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
 
 // The extension methods are in this namespace by convention, so that applications need no additional using directive.
 namespace Microsoft.Extensions.DependencyInjection;
@@ -83,8 +87,8 @@ public static class FirecloudServices
 
     /// <summary>
     /// Registers an <see cref="IDistributedCache"/> that stores its entries in Firecloud. All instances of the application share
-    /// the cache, which can back session state. A failed operation throws <see cref="FirecloudException"/>, and a cancelled
-    /// operation throws <see cref="OperationCanceledException"/>.
+    /// the cache. A failed operation throws <see cref="FirecloudException"/>, and a cancelled operation throws
+    /// <see cref="OperationCanceledException"/>. For session state, call <see cref="AddFirecloudSessions"/>.
     /// </summary>
     /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
     /// <param name="prefix">The prefix that is added to every cache key.</param>
@@ -93,6 +97,27 @@ public static class FirecloudServices
     {
         ArgumentException.ThrowIfNullOrEmpty(prefix);
         return services.AddSingleton<IDistributedCache>(s => CreateCache(s, prefix));
+    }
+
+    /// <summary>
+    /// Stores the sessions of ASP.NET Core apart from the <see cref="IDistributedCache"/>, so that they are not evicted with it.
+    /// A missing session is copied from the prefix of <see cref="AddFirecloudCache"/>. Call <c>AddSession</c> as well.
+    /// </summary>
+    /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
+    /// <param name="prefix">The prefix that is added to every session key. It must be outside <c>storage.caches</c>.</param>
+    /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
+    public static IServiceCollection AddFirecloudSessions(this IServiceCollection services, string prefix = "session:")
+    {
+        ArgumentException.ThrowIfNullOrEmpty(prefix);
+        // The factory returns an object, so that a host without ASP.NET Core can inspect all signatures by reflection.
+        Func<IServiceProvider, object> createStore = s =>
+        {
+            var cachePrefix = (s.GetService<IDistributedCache>() as FirecloudCache)?.Prefix ?? "cache:";
+            var idleTimeout = s.GetRequiredService<IOptions<SessionOptions>>().Value.IdleTimeout;
+            var cache = CreateCache(s, prefix, (cachePrefix, Expiry.Sliding(idleTimeout)));
+            return new DistributedSessionStore(cache, s.GetRequiredService<ILoggerFactory>());
+        };
+        return services.Replace(new ServiceDescriptor(typeof(ISessionStore), createStore, ServiceLifetime.Singleton));
     }
 
     /// <summary>
@@ -229,10 +254,13 @@ public static class FirecloudServices
         return builder;
     }
 
-    private static FirecloudCache CreateCache(IServiceProvider services, string prefix)
+    private static FirecloudCache CreateCache(IServiceProvider services, string prefix, (string, Expiry)? previous = null)
     {
         var client = ClientRegistration.Resolve(services);
-        return new FirecloudCache(client, prefix, (client as FirecloudClient)?.Time ?? TimeProvider.System);
+        return new FirecloudCache(client, prefix, (client as FirecloudClient)?.Time ?? TimeProvider.System)
+        {
+            Previous = previous,
+        };
     }
 
     private static Action<FirecloudOptions> UseConnectionString(string connectionString)

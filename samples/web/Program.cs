@@ -1,13 +1,25 @@
 using Firecloud.Client;
+using Microsoft.AspNetCore.DataProtection;
 using Microsoft.Extensions.Caching.Distributed;
 
 var builder = WebApplication.CreateBuilder(args);
 builder.Services.AddFirecloud();
 builder.Services.AddFirecloudCache();
+builder.Services.AddFirecloudSessions().AddSession();
+builder.Services.AddDataProtection().PersistKeysToFirecloud();
 builder.Services.AddHealthChecks().AddFirecloud();
 var app = builder.Build();
+app.UseSession();
 app.MapHealthChecks("/health");
 app.MapGet("/visits", (IFirecloudClient store) => store.IncrementAsync("visits"));
+app.MapGet("/basket", async (HttpContext context) =>
+{
+    await context.Session.LoadAsync();
+    var items = (context.Session.GetInt32("items") ?? 0) + 1;
+    context.Session.SetInt32("items", items);
+    await context.Session.CommitAsync();
+    return items;
+});
 app.MapGet("/time", async (IDistributedCache cache, IFirecloudClient store) =>
 {
     if (await cache.GetStringAsync("time") is { } known)
