@@ -41,7 +41,8 @@ internal sealed class CacheExchange
     {
         var candidates = caches.ShortMembers - view.Suspected;
         var preferred = candidates - view.Full - view.WarmingUp - (nowMs < _warmUpEndMs ? [node.Self] : MemberSet.Empty);
-        return !candidates.IsEmpty && node.Configuration.GetPreferredOwner(preferred.IsEmpty ? candidates : preferred) == node.Self;
+        return !candidates.IsEmpty
+            && node.Configuration.GetPreferredOwner(preferred.IsEmpty ? candidates : preferred) == node.Self;
     }
 
     private static void Send(NodeContext node, RecentUse? report, MemberSet members)

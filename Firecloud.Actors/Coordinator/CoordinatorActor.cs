@@ -92,10 +92,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _load = new LoadControl(Context.System, node.Contention);
         var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _load.Pacer };
         var proposer = settings.Proposer with { Caches = settings.Storage.Caches };
-        var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize)
-        {
-            TickMs = TickMs,
-        };
+        var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize) { TickMs = TickMs };
         // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
         _coordinator = new Firecloud.Protocol.Coordinators.Coordinator(
             node.Configuration,
@@ -372,7 +369,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         var caches = _coordinator.Caches;
         var isEvictor = _membershipView is { } view && _caches.IsEvictor(_node, view, caches, NowMs);
-        _node.CellSpace = new CellSpace(_coordinator.GrowthBudgetBytes, isEvictor ? caches.FreeBytes : null, caches.RefusesWrites);
+        _node.CellSpace = new CellSpace(
+            _coordinator.GrowthBudgetBytes,
+            isEvictor ? caches.FreeBytes : null,
+            caches.RefusesWrites
+        );
     }
 
     // The Flush message is queued behind all messages that are already in the mailbox, so output is batched under load.

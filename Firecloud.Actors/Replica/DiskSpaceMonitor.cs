@@ -115,7 +115,8 @@ internal sealed class DiskSpaceMonitor(
         foreach (var peer in Node.Others)
         {
             if (!Node.EncodeToSend(report).TrySendTo(peer.Coordinator, ActorRefs.NoSender, CacheSpace.FirstVersion) && isFull)
-                Node.EncodeToSend(new CachesFull(Node.Self)).TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
+                Node.EncodeToSend(new CachesFull(Node.Self))
+                    .TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
         }
     }
 

@@ -121,7 +121,10 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // Only the Redis server distinguishes evictions, and remote watchers of version 1.0 cannot decode them.
             var hidesEvictions = watcher.Actor.Path.Address.HasGlobalScope && response.States.Any(state => state.IsEvicted);
             var visible = hidesEvictions
-                ? response with { States = [.. response.States.Select(state => state with { IsEvicted = false })] }
+                ? response with
+                {
+                    States = [.. response.States.Select(state => state with { IsEvicted = false })],
+                }
                 : response;
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(visible, lastResponse))

@@ -174,16 +174,20 @@ public sealed class EvictionTests : IAsyncLifetime
         _cluster = await InProcessCluster.StartAsync([1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
         await _cluster.StartRespServerAsync(0);
 
-        await Task.WhenAll(Enumerable.Range(0, 64).Select(async worker =>
-        {
-            await using var redis = await _cluster.ConnectAsync();
-            for (var i = 0; i < 50; i++)
-            {
-                var key = $"cache:{worker}:{i}";
-                Assert.Equal("+OK", await redis.ExecuteAsync("SETEX", key, "3600", Page));
-                Assert.Equal(":1", await redis.ExecuteAsync("ZADD", "cache:tag", "1", key));
-            }
-        }));
+        await Task.WhenAll(
+            Enumerable
+                .Range(0, 64)
+                .Select(async worker =>
+                {
+                    await using var redis = await _cluster.ConnectAsync();
+                    for (var i = 0; i < 50; i++)
+                    {
+                        var key = $"cache:{worker}:{i}";
+                        Assert.Equal("+OK", await redis.ExecuteAsync("SETEX", key, "3600", Page));
+                        Assert.Equal(":1", await redis.ExecuteAsync("ZADD", "cache:tag", "1", key));
+                    }
+                })
+        );
     }
 
     [Fact]

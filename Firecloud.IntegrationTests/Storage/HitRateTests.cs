@@ -42,7 +42,9 @@ public sealed class HitRateTests(ITestOutputHelper output)
         // The clock of Redis's LRU has a resolution of one second, so the load must last much longer than that.
         var (redisHitRate, redisEntries) = await RunAsync(redis, pause: TimeSpan.FromMilliseconds(5));
 
-        output.WriteLine($"Firecloud: {hitRate:P1} with {entries} entries. Redis: {redisHitRate:P1} with {redisEntries} entries.");
+        output.WriteLine(
+            $"Firecloud: {hitRate:P1} with {entries} entries. Redis: {redisHitRate:P1} with {redisEntries} entries."
+        );
         Assert.InRange(entries, Keys / 4, Keys / 3);
         Assert.InRange(redisEntries, 0.95 * entries, 1.05 * entries);
         Assert.InRange(hitRate, 0.9 * redisHitRate, 1);

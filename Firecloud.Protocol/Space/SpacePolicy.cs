@@ -91,7 +91,8 @@ internal static class SpacePolicy
     /// <summary>Returns true if a store has reached its cache margin.</summary>
     public static bool IsFullForCaches(DiskSpaceStatus disk, long cacheMarginBytes) =>
         // The output of a running compaction is temporary, so it may occupy most of the margin.
-        disk.HeadroomBytes + Math.Min(disk.CompactionOutputBytes, cacheMarginBytes * 3 / 4) < cacheMarginBytes;
+        disk.HeadroomBytes + Math.Min(disk.CompactionOutputBytes, cacheMarginBytes * 3 / 4)
+        < cacheMarginBytes;
 
     /// <summary>Returns true if the operator should add capacity. Compactions then run without a pause.</summary>
     public static bool IsLow(long headroomBytes, long capacityBytes, bool isOnDisk) =>
@@ -100,7 +101,8 @@ internal static class SpacePolicy
     /// <summary>Returns true if the whole store should be compacted to reclaim its garbage.</summary>
     public static bool MustCompact(long garbageBytes, long headroomBytes, long sizeBytes) =>
         // Automatic compactions keep the garbage well below a quarter of the data, so more headroom than that needs no help.
-        garbageBytes >= headroomBytes && headroomBytes < sizeBytes / 4;
+        garbageBytes >= headroomBytes
+        && headroomBytes < sizeBytes / 4;
 
     /// <summary>Returns the size of the obsolete values that blob files may keep.</summary>
     public static long GetToleratedBlobGarbageBytes(long liveBytes, long headroomBytes) =>

@@ -347,7 +347,12 @@ internal record Operation
         }
     }
 
-    private Decision ReplaceValue() => Decision.Write(Value, 0, false) with { ValueKind = ValueKind, Number = IsEviction ? DedupEntry.Evicted : 0 };
+    private Decision ReplaceValue() =>
+        Decision.Write(Value, 0, false) with
+        {
+            ValueKind = ValueKind,
+            Number = IsEviction ? DedupEntry.Evicted : 0,
+        };
 
     /// <summary>Converts a relative expiration to an absolute time. The sum saturates instead of overflowing.</summary>
     internal long ResolveExpiry(long wallMs) =>

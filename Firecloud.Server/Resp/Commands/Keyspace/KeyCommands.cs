@@ -79,8 +79,7 @@ internal static class KeyCommands
             Group = Group,
             Since = "3.2.1",
             Keys = KeyPositions.All,
-            Summary =
-                "Returns how many of the given keys exist, like EXISTS. Like any read, it delays their eviction.",
+            Summary = "Returns how many of the given keys exist, like EXISTS. Like any read, it delays their eviction.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
             Plan = CountExisting,
