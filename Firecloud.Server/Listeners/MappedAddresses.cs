@@ -13,8 +13,6 @@ internal static class MappedAddresses
         context.LocalEndPoint = Unmap(context.LocalEndPoint);
     }
 
-    private static EndPoint? Unmap(EndPoint? endPoint) =>
-        endPoint is IPEndPoint { Address.IsIPv4MappedToIPv6: true } ip
-            ? new IPEndPoint(ip.Address.MapToIPv4(), ip.Port)
-            : endPoint;
+    private static EndPoint? Unmap(EndPoint? point) =>
+        point is IPEndPoint { Address.IsIPv4MappedToIPv6: true } ip ? new IPEndPoint(ip.Address.MapToIPv4(), ip.Port) : point;
 }

@@ -153,7 +153,8 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     public async Task<(ReadOnlyMemory<byte>? Value, EntryVersion Version)> ReadAsync(string key, CancellationToken token)
     {
         var entry = await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false);
-        entry ??= await CopyPreviousAsync(key, token).ConfigureAwait(false);
+        if (entry is null && Previous is { } previous)
+            entry = await CopyPreviousAsync(key, previous, token).ConfigureAwait(false);
         if (entry is { Type: not EntryType.String })
             throw new InvalidDataException($"{prefix}{key} does not hold a string, so it was not written by this cache.");
         if (entry is null || entry.Value.Span is [RemovedTag])
@@ -173,10 +174,8 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     }
 
     // Keeps the previous key, so that the application can be rolled back. If the copy fails, the next read retries it.
-    private async Task<Entry?> CopyPreviousAsync(string key, CancellationToken token)
+    private async Task<Entry?> CopyPreviousAsync(string key, (string Prefix, Expiry Expiry) previous, CancellationToken token)
     {
-        if (Previous is not { } previous)
-            return null;
         var entry = await client.GetAndRenewAsync(previous.Prefix + key, token).ConfigureAwait(false);
         if (entry is not { Type: EntryType.String })
             return null;

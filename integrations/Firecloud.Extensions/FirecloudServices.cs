@@ -257,10 +257,8 @@ public static class FirecloudServices
     private static FirecloudCache CreateCache(IServiceProvider services, string prefix, (string, Expiry)? previous = null)
     {
         var client = ClientRegistration.Resolve(services);
-        return new FirecloudCache(client, prefix, (client as FirecloudClient)?.Time ?? TimeProvider.System)
-        {
-            Previous = previous,
-        };
+        var time = (client as FirecloudClient)?.Time ?? TimeProvider.System;
+        return new FirecloudCache(client, prefix, time) { Previous = previous };
     }
 
     private static Action<FirecloudOptions> UseConnectionString(string connectionString)

@@ -279,12 +279,9 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
             _currentBytes += length + ArgumentOverheadBytes;
             _bulkLength = (int)length;
             if (!IsDiscarding && _currentBytes > maxBytes)
-            {
                 DiscardCommand(
-                    $"ERR The command has at least {_currentBytes} bytes, but the limit is {maxBytes} (firecloud.advanced.resp.max-query-buffer). "
-                        + "Split it into several commands, and keep each value within firecloud.limits.value."
+                    $"ERR The command has at least {_currentBytes} bytes, but the limit is {maxBytes} (firecloud.advanced.resp.max-query-buffer). Split it, and keep each value within firecloud.limits.value."
                 );
-            }
             if (
                 !IsDiscarding
                 && (length > MaxLineLength || (_parsedCount == 1 && _argumentCount > MaxFastPathArguments))
