@@ -118,14 +118,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // again.
             if (watcher.Credential is { IsRevoked: true })
                 continue;
-            // Only the Redis server distinguishes evictions, and remote watchers of version 1.0 cannot decode them.
-            var hidesEvictions = watcher.Actor.Path.Address.HasGlobalScope && response.States.Any(state => state.IsEvicted);
-            var visible = hidesEvictions
-                ? response with
-                {
-                    States = [.. response.States.Select(state => state with { IsEvicted = false })],
-                }
-                : response;
+            var visible = watcher.Actor.Path.Address.HasGlobalScope ? HideEvictions(response) : response;
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(visible, lastResponse))
             {
@@ -165,6 +158,15 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     }
 
     private sealed record GetCompleted(Key Key, OperationResult Result);
+
+    // Only the node's own Redis server distinguishes evictions, and remote watchers of version 1.0 cannot decode them.
+    private static object HideEvictions(object response) =>
+        response is WatchResponse { States: var states } changes && states.Any(state => state.IsEvicted)
+            ? changes with
+            {
+                States = [.. states.Select(state => state with { IsEvicted = false })],
+            }
+            : response;
 
     private sealed record Watcher(IActorRef Actor, Credential? Credential);
 }
